@@ -15,6 +15,7 @@ from fedbus.agents.core.learning.decoding import update_norm
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
+from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.schemas.events import (
     ImagesLabelled,
     ModelPublished,
@@ -160,3 +161,8 @@ class Stream:
 def subject_example(payload: type[Payload]) -> Payload:
     """A payload with nothing but the fields that its subject is made of, each 1."""
     return payload.model_construct(None, **dict.fromkeys(payload.TOKENS, "1"))
+
+
+def strategies_for_any_model() -> list[str]:
+    """Return the built-in strategies, without the one that needs a linear head."""
+    return [name for name in built_in() if name != "whitened"]

@@ -8,7 +8,8 @@ from typing import Annotated, get_args
 import typer
 
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA, SAMPLE_STRATEGY
+from fedbus.agents.run_control.model_defaults import SAMPLE_STRATEGY
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.schemas.asynchronous import MAX_STALENESS
 from fedbus.agents.schemas.attacks import AttackKind
 from fedbus.agents.schemas.run_config import DEFAULT_BATCH_SIZE, DEFAULT_LABEL_MODEL, MAX_BATCH_SIZE
@@ -282,7 +283,7 @@ StrategyName = Annotated[
     typer.Option(
         "--strategy",
         help=f"Aggregation strategy: {', '.join(built_in())}, or module:Class. Default: {SAMPLE_STRATEGY} for the "
-        "bundled sample and model, else fedavg.",
+        "bundled sample and model, whitened for the head of a model that knows ImageNet, else fedavg.",
     ),
 ]
 StrategySet = Annotated[

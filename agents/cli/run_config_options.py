@@ -18,10 +18,10 @@ from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.models import shutdown_notice
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.run_control.data_defaults import artifacts_for, partition_for
-from fedbus.agents.run_control.model_defaults import defaults_of, describe_defaults
+from fedbus.agents.run_control.model_defaults import defaults_of, describe_defaults, strategy_for
 from fedbus.agents.run_control.run_file import config_value, with_absolute_model
 from fedbus.agents.run_control.run_models import BEST, RoundChoice
-from fedbus.agents.runtime.bundled_files import is_sample, strategy_for
+from fedbus.agents.runtime.bundled_files import is_sample
 from fedbus.agents.runtime.location import read_site
 from fedbus.agents.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.schemas.attacks import NO_ATTACK, AttackSpec

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 from fedbus.agents.core.strategies.registry import built_in
+from fedbus.agents.run_control.model_defaults import SAMPLE_STRATEGY
 from fedbus.agents.run_control.run_models import BEST, RoundChoice
-from fedbus.agents.runtime.bundled_files import SAMPLE_STRATEGY
 from fedbus.agents.schemas.asynchronous import MAX_STALENESS
 from fedbus.agents.schemas.run_config import DEFAULT_LABEL_MODEL, EXAMPLE_MODEL
 

@@ -1,13 +1,31 @@
-"""Choose the training settings of a run that depend on its model."""
+"""Choose the settings of a run that depend on its model."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.learning.augment import augmentation_for
+from fedbus.agents.core.strategies.whitened import Whitened
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.agents.schemas.run_config import noun_for_examples
-from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest
+from fedbus.artifacts.manifest import MANIFEST_NAME, SUGGESTED, ArtifactManifest, load_manifest
+
+SAMPLE_STRATEGY = "anchored"
+"""Default strategy of commands for the bundled sample and model. Its users train only on misclassified images."""
+
+
+def strategy_for(users: Path, artifacts: Path) -> str:
+    """Return the strategy of commands that name none, for these folders with the users' data and the model."""
+    if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
+        return SAMPLE_STRATEGY
+    # The dashboard shows its form while a suggested model is still being built.
+    if (artifacts / MANIFEST_NAME).is_file():
+        manifest = load_manifest(artifacts, verify=False)
+        if not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable]):
+            return Whitened.NAME
+    return "fedavg"
 
 
 def defaults_of(manifest: ArtifactManifest, training: Mapping[str, Any]) -> dict[str, Any]:

@@ -16,9 +16,9 @@ from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.run_control.data_defaults import BY_USER, partition_for
 from fedbus.agents.run_control.form_fields import PARTITION_FIELDS, Field, fields
+from fedbus.agents.run_control.model_defaults import strategy_for
 from fedbus.agents.run_control.run_file import RunFile, RunFileError, RunObjects, objects_of, run_of, settings_toml
 from fedbus.agents.run_control.run_setup import RunSources
-from fedbus.agents.runtime.bundled_files import strategy_for
 from fedbus.agents.schemas.events import RunStarted
 from fedbus.agents.schemas.run_config import LabellingSpec
 from fedbus.artifacts.manifest import MANIFEST_NAME as ARTIFACTS_MANIFEST

@@ -11,9 +11,6 @@ DEFAULT_ARTIFACTS = PACKAGES / "artifacts" / "default"
 DEFAULT_USERS_DATA = PACKAGES / "data" / "fashion_mnist" / "users"
 DEFAULT_HELD_OUT_DATA = PACKAGES / "data" / "fashion_mnist" / "held_out"
 
-SAMPLE_STRATEGY = "anchored"
-"""Default strategy of commands for the bundled sample and model. Its users train only on misclassified images."""
-
 _INSTALLED_PAGE = PACKAGES / "agents" / "gateway" / "page"
 PAGE = _INSTALLED_PAGE if _INSTALLED_PAGE.is_dir() else PACKAGES / "browser_client" / "dist"
 """Folder of the built dashboard. It does not exist in a checkout where the dashboard was not built."""
@@ -22,9 +19,3 @@ PAGE = _INSTALLED_PAGE if _INSTALLED_PAGE.is_dir() else PACKAGES / "browser_clie
 def is_sample(users: Path) -> bool:
     """Return whether this folder is the sample dataset that comes with fedbus."""
     return users.resolve() == DEFAULT_USERS_DATA.resolve()
-
-
-def strategy_for(users: Path, artifacts: Path) -> str:
-    """Return the strategy of commands that name none, for these folders with the users' data and the model."""
-    is_default = is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve()
-    return SAMPLE_STRATEGY if is_default else "fedavg"

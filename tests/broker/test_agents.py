@@ -52,7 +52,7 @@ from tests.broker.agents_at_work import (
     until_event,
     until_events,
 )
-from tests.builders import planned
+from tests.builders import planned, strategies_for_any_model
 from tests.conftest import wait_for
 from tests.small_data import sources
 
@@ -80,7 +80,7 @@ async def test_a_run_goes_from_its_start_to_its_end(nats: EmbeddedServer, bus: B
     np.testing.assert_allclose(model - parent, 0.01, atol=1e-6)
 
 
-@pytest.mark.parametrize("strategy", sorted(built_in()))
+@pytest.mark.parametrize("strategy", strategies_for_any_model())
 async def test_every_strategy_makes_the_models_that_its_ledger_and_its_replay_give(
     nats: EmbeddedServer, bus: Bus, unique_run: str, strategy: str
 ) -> None:

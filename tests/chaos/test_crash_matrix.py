@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.crash_points import AGGREGATOR, CLIENT, DISPATCHER, EVALUATOR, GATEWAY, LABELLER, POINTS
+from tests.builders import strategies_for_any_model
 from tests.chaos.conftest import Survived, Undisturbed
 from tests.chaos.disturbances import kill_broker_at
 from tests.chaos.system import Outcome, complete, small
@@ -46,7 +46,7 @@ async def test_a_crash_at_any_point_changes_nothing(
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("point", AGGREGATOR)
-@pytest.mark.parametrize("strategy", [name for name in built_in() if name != "fedavg"])
+@pytest.mark.parametrize("strategy", [name for name in strategies_for_any_model() if name != "fedavg"])
 async def test_a_crash_of_the_aggregator_changes_nothing_with_any_strategy(
     strategy: str, point: str, undisturbed_with: Undisturbed, survived: list[Survived], tmp_path: Path
 ) -> None:
@@ -61,7 +61,7 @@ async def test_a_crash_of_the_aggregator_changes_nothing_with_any_strategy(
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
 async def test_the_strategies_make_different_models(undisturbed_with: Undisturbed) -> None:
-    models = [(await undisturbed_with(strategy)).model for strategy in built_in()]
+    models = [(await undisturbed_with(strategy)).model for strategy in strategies_for_any_model()]
     assert len(set(models)) == len(models)
 
 

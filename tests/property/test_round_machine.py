@@ -35,6 +35,7 @@ from tests.builders import (
     publish,
     ref_of,
     run_started,
+    strategies_for_any_model,
     submitted,
 )
 from tests.conftest import examples
@@ -51,7 +52,7 @@ class RoundMachine(RuleBasedStateMachine):
         quorum=st.integers(1, USERS),
         grace_s=st.sampled_from([0.0, 3.0]),
         extensions=st.integers(0, 2),
-        strategy=st.sampled_from(sorted(built_in())),
+        strategy=st.sampled_from(strategies_for_any_model()),
     )
     def start(self, quorum: int, grace_s: float, extensions: int, strategy: str) -> None:
         self.spec = QuorumSpec(grace_s=grace_s, extensions=extensions)

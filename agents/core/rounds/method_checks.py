@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.rounds.settings import SettingsConflictError
+from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.agents.schemas.local_training import LocalMethods
 from fedbus.agents.schemas.run_config import FEDNOVA, SCAFFOLD, RunConfig
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -19,11 +20,11 @@ def uses_methods(config: RunConfig) -> bool:
 
 def depends_on_model(config: RunConfig) -> bool:
     """Return whether ``check_methods`` can refuse a run with these settings."""
-    return config.strategy == FEDNOVA or uses_methods(config)
+    return config.strategy in (FEDNOVA, Whitened.NAME) or uses_methods(config)
 
 
 def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
-    """Check the model's optimizer and the names of personal parameters.
+    """Check the model's optimizer, the shapes that the strategy needs, and the names of personal parameters.
 
     Methods correct the parameters between two steps. An optimizer with a state, such as AdamW, would not notice. Only
     personal parameters work with every optimizer. FedNova has to know how far so many steps move a client.
@@ -41,6 +42,8 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
             f"the run's methods need a model with plain SGD, and {manifest.name} was built with {found}",
             hint="build one: fedbus artifacts build --data DATASET --optimizer sgd -o DIR. Then pass --artifacts DIR",
         )
+    if config.strategy == Whitened.NAME:
+        _check_head(Whitened.model_validate(config.strategy_settings), manifest)
     if not training.personal:
         return
     names = [tensor.name for tensor in manifest.trainable]
@@ -53,3 +56,20 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
             f"--personal selects some of the trained parameters, but {problem}",
             hint=f"pass the beginning of some of these names: {shown}",
         )
+
+
+def _check_head(strategy: Whitened, manifest: ArtifactManifest) -> None:
+    shapes = [tensor.shape for tensor in manifest.trainable]
+    if strategy.fits(shapes):
+        return
+    classes = len(manifest.model.classes)
+    if strategy.model_copy(update={"classes": classes}).fits(shapes):
+        raise SettingsConflictError(
+            f"the strategy {strategy.NAME} is set to {strategy.classes} classes, and {manifest.name} has {classes}",
+            hint=f"pass --strategy-set classes={classes}",
+        )
+    raise SettingsConflictError(
+        f"the strategy {strategy.NAME} needs a model that trains only a linear head, with at most {MAX_FEATURES} "
+        f"inputs and at least as many classes; {manifest.name} is no such model",
+        hint="use --strategy anchored, which also forgets less than fedavg",
+    )

@@ -29,7 +29,7 @@ for each other, which can take ten times as long."""
 def squared_distances(updates: StoredUpdates) -> NDArray[np.float64]:
     """Return the squared L2 distance between each pair of updates, in the order of ``updates.users``."""
     bits = _bits_of(updates.parameters)
-    scales = np.array([_scale_of(updates.largest[user], bits) for user in updates.users])
+    scales = np.array([scale_of(updates.largest[user], bits) for user in updates.users])
     products = np.zeros((len(scales), len(scales)), np.int64)
     for _, values in updates.blocks():
         for part in _parts(values, bits):
@@ -44,7 +44,7 @@ def distances_to(centre: Vector, updates: StoredUpdates) -> NDArray[np.float64]:
     """Return the L2 distance of each update to ``centre``, in the order of ``updates.users``."""
     bits = _bits_of(updates.parameters)
     reach = float(np.abs(centre).max(initial=0.0))
-    scales = np.array([_scale_of(updates.largest[user] + reach, bits) for user in updates.users])
+    scales = np.array([scale_of(updates.largest[user] + reach, bits) for user in updates.users])
     squares = np.zeros(len(scales), np.int64)
     for block, values in updates.blocks():
         for part, middle in zip(_parts(values, bits), _parts(centre[None, block], bits), strict=True):
@@ -75,7 +75,7 @@ def _bits_of(parameters: int) -> int:
     return min(_LARGEST_BITS, (62 - parameters.bit_length()) // 2)
 
 
-def _scale_of(largest: float, bits: int) -> float:
+def scale_of(largest: float, bits: int) -> float:
     """Return the power of 2 that turns values up to ``largest`` into integers of so many bits."""
     return float(np.ldexp(1.0, bits - int(np.frexp(largest)[1])))
 

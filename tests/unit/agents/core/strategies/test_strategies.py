@@ -29,10 +29,20 @@ from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import LocalWork, Step
 from fedbus.agents.schemas.run_config import RunConfig, TaskSpec
 from fedbus.bus.errors import ObjectCorruptError
-from tests.builders import ANY_REF, Stream, assigned, config, planned, ref_of, run_started, submitted
+from tests.builders import (
+    ANY_REF,
+    Stream,
+    assigned,
+    config,
+    planned,
+    ref_of,
+    run_started,
+    strategies_for_any_model,
+    submitted,
+)
 from tests.unit.agents.core.vectors import vectors
 
-STRATEGIES = sorted(built_in())
+STRATEGIES = strategies_for_any_model()
 SIZE = 7
 PARENT = np.float32([-0.0, 0.0, 1, -1, 0.3, 1e-30, 3e7])
 DELTAS = vectors(SIZE, special=True)

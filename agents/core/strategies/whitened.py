@@ -1,0 +1,124 @@
+"""Whitened averaging: correct the head of a pretrained classifier, and change few of its other predictions.
+
+An update of a linear head moves the outputs for all examples whose features resemble the trained ones. This strategy
+shrinks the directions of the feature space that the updates of many examples share, and keeps those of single examples.
+The model then learns the users' examples faster than with FedAvg, and forgets less.
+
+Let D_u be the update of the head's weights by user u, a matrix [classes, features]. Let D be the mean of a round's n
+updates, weighted by their numbers of examples. G starts at 0 and is the server state:
+
+    G <- G + sum(D_u' D_u)
+    S = D (G + damping * mean(diag(G)) I)^-1
+    weights <- weights + server_learning_rate * sqrt(n) * |D| * S / |S|
+
+|.| is the Frobenius norm. The mean of n unrelated updates is sqrt(n) times shorter than one of them, so the length of a
+step hardly depends on the number of users. The head's bias gets the plain mean.
+
+A library's matrix products and inverses have other last digits on other CPUs. So this module multiplies only matrices
+of integers, and inverts by elementwise operations.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+from pydantic import Field
+
+from fedbus.agents.core.learning.clipping import clip_factor, median_limit
+from fedbus.agents.core.strategies.accumulators import StoredUpdates
+from fedbus.agents.core.strategies.distances import distances_to, scale_of
+from fedbus.agents.core.strategies.strategy import Step, Strategy
+
+_Matrix = NDArray[np.float64]
+
+MAX_FEATURES = 2_048
+"""Largest number of a head's inputs. The time for the inverse grows with its third power."""
+_UPDATE_BITS = 10
+"""Bits for the values of an update in G. The rows of most classes then round to 0, and are left out of the product."""
+_STEP_BITS = 20
+"""Bits for the factors of S. A sum of ``MAX_FEATURES`` such products is exact in float64."""
+
+
+class Whitened(Strategy[StoredUpdates]):
+    """Averaging for models that train only a linear head, with the second moments of all updates as server state."""
+
+    NAME = "whitened"
+    VECTORS = ("moments",)
+
+    classes: int = Field(default=1_000, ge=2, le=1_000_000, description="outputs of the head")
+    server_learning_rate: float = Field(default=0.45, gt=0, le=1_000)
+    damping: float = Field(default=0.01, ge=1e-4, le=1e6, description="larger values whiten less")
+    clip: float = Field(
+        default=1.5, ge=0, le=1e6, description="scale updates down to this multiple of their median norm; 0: never"
+    )
+
+    def fits(self, shapes: Sequence[tuple[int, ...]]) -> bool:
+        """Return whether trained tensors with these shapes are the weights and the bias of a suitable head.
+
+        G has to fit into a vector of the server state, so the head needs at least as many classes as features.
+        """
+        match shapes:
+            case [(rows, features), (biases,)]:
+                return rows == biases == self.classes and features <= min(self.classes, MAX_FEATURES)
+        return False
+
+    def new_accumulator(self, parameters: int) -> StoredUpdates:
+        """Return an empty store for the round's updates."""
+        return StoredUpdates(parameters)
+
+    def step(self, updates: StoredUpdates, step: Step, /) -> None:
+        """Apply the three lines of the module's docstring."""
+        features = updates.parameters // self.classes - 1
+        count, size = self.classes * features, features * features
+        moments = np.zeros((features, features))
+        if step.before is not None:
+            moments += step.before["moments"][:size].reshape(features, features)
+        norms = distances_to(np.zeros(updates.parameters, np.float32), updates).tolist()
+        limit = median_limit(norms, self.clip) if self.clip else None
+        mean = np.zeros(updates.parameters)
+        for user, norm in zip(updates.users, norms, strict=True):
+            update = np.concatenate([values[0] for _, values in updates.blocks([user])], dtype=np.float64)
+            update *= clip_factor(norm, limit) or 1
+            mean += update * updates.weights[user]
+            integers, scale = _as_integers(update[:count].reshape(self.classes, features), _UPDATE_BITS)
+            rows = integers[integers.any(axis=1)]
+            moments += rows.T @ rows / scale**2
+        mean /= updates.weight
+        step.after["moments"][:size] = moments.ravel()
+        if mean[:count].any():
+            length = self.server_learning_rate * math.sqrt(len(norms)) * _norm(mean[:count])
+            mean[:count] = length * self._direction(mean[:count].reshape(self.classes, features), moments).ravel()
+        step.model[:] = step.parent + mean
+
+    def _direction(self, mean: _Matrix, moments: _Matrix) -> _Matrix:
+        """Return S / |S|."""
+        ridge = self.damping * math.fsum(moments.diagonal()) / len(moments)
+        inverse = _inverse(moments + ridge * np.eye(len(moments)))
+        product = _as_integers(mean, _STEP_BITS)[0] @ _as_integers(inverse, _STEP_BITS)[0]
+        # A sum of zeros can have either sign, depending on its order. Adding 0 makes it positive.
+        return product / _norm(product) + 0.0
+
+
+def _as_integers(values: _Matrix, bits: int) -> tuple[_Matrix, float]:
+    """Return the values as integers of so many bits, and the factor by which they were multiplied."""
+    scale = scale_of(float(np.abs(values).max()), bits)
+    return np.rint(values * scale), scale
+
+
+def _norm(values: _Matrix) -> float:
+    return math.sqrt(math.fsum(np.square(values).ravel().tolist()))
+
+
+def _inverse(matrix: _Matrix) -> _Matrix:
+    """Invert a positive definite matrix in place, by Gauss-Jordan elimination. Such a matrix needs no pivoting."""
+    for at in range(len(matrix)):
+        pivot, column = matrix[at, at], matrix[:, at].copy()
+        column[at] = 0
+        matrix[:, at] = 0
+        matrix[at, at] = 1
+        matrix[at] /= pivot
+        matrix -= np.outer(column, matrix[at])
+    return matrix

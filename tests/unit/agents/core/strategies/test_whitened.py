@@ -1,0 +1,128 @@
+"""The strategy ``whitened``, and the models for which commands choose it."""
+
+from __future__ import annotations
+
+import hashlib
+
+import numpy as np
+import pytest
+
+from fedbus.agents.core.rounds.method_checks import check_methods
+from fedbus.agents.core.rounds.server_update import in_memory, server_update
+from fedbus.agents.core.rounds.settings import SettingsConflictError
+from fedbus.agents.core.strategies import accumulators
+from fedbus.agents.core.strategies.fedavg import FedAvg
+from fedbus.agents.core.strategies.whitened import Whitened
+from fedbus.agents.run_control.model_defaults import strategy_for
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
+from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, TrainableTensor, load_manifest
+from tests.builders import config
+
+CLASSES, FEATURES = 40, 32
+WEIGHTS, SIZE = CLASSES * FEATURES, CLASSES * (FEATURES + 1)
+ZEROS = np.zeros(SIZE, np.float32)
+
+
+def combined(updates, *, before=None, order=None, weights=None, strategy=None, **settings):
+    strategy = strategy or Whitened(classes=CLASSES, **settings)
+    stored = strategy.new_accumulator(SIZE)
+    for at in order or range(len(updates)):
+        stored.add(f"u{at}", [(slice(0, SIZE), np.float32(updates[at]))], weights[at] if weights else 1)
+    return server_update(strategy, "whitened", stored, 1, SIZE, ZEROS, before, in_memory, users=9, learning_rate=1)
+
+
+def random_updates(count, seed=0):
+    return np.random.default_rng(seed).integers(-999, 1000, (count, SIZE)) / 1024
+
+
+def head(vector):
+    return vector[:WEIGHTS].reshape(CLASSES, FEATURES)
+
+
+def test_two_rounds_compute_the_documented_steps():
+    moments, state, weights = np.zeros((FEATURES, FEATURES)), None, [1, 2, 5]
+    for seed in range(2):
+        updates = random_updates(3, seed) * np.resize([1, 0.2], SIZE)
+        result = combined(updates, before=state, weights=weights)
+        moments += sum(head(update).T @ head(update) for update in updates)
+        mean = np.average(updates, axis=0, weights=weights)
+        step = head(mean) @ np.linalg.inv(moments + 0.01 * moments.diagonal().mean() * np.eye(FEATURES))
+        step *= 0.45 * 3**0.5 * np.linalg.norm(head(mean)) / np.linalg.norm(step)
+        assert np.linalg.norm(head(result.model) - step) < 0.005 * np.linalg.norm(step)
+        np.testing.assert_allclose(result.model[WEIGHTS:], mean[WEIGHTS:], atol=1e-6)
+        state = result.server_state
+
+
+def test_the_bits_depend_on_neither_order_nor_blocks_nor_machine(monkeypatch):
+    updates = random_updates(4)
+    first = combined(updates)
+    monkeypatch.setattr(accumulators, "BLOCK_BYTES", 400)
+    assert combined(updates, order=[2, 0, 3, 1]).digests() == first.digests()
+    assert hashlib.sha256(first.model).hexdigest()[:16] == "ae2f5aa3f4a5bb79"
+
+
+def test_other_examples_change_less_than_with_fedavg():
+    random = np.random.default_rng(1)
+    # All examples share most of their features.
+    own, others = 2 + random.normal(size=(2, 12, FEATURES))
+    gradients = np.eye(CLASSES)[:12, :, None] * own[:, None]
+    updates = np.pad(gradients.reshape(12, -1), ((0, 0), (0, CLASSES)))
+
+    def side_effect(result):
+        weights = head(result.model)
+        return np.abs(others @ weights.T).mean() / (own @ weights.T).diagonal().mean()
+
+    assert side_effect(combined(updates)) < 0.5 * side_effect(combined(updates, strategy=FedAvg()))
+
+
+def test_a_huge_update_counts_as_one_and_a_half_usual_ones():
+    updates = random_updates(5)
+    honest = np.linalg.norm(combined(updates).model)
+    updates[0] *= 1e6
+    assert np.linalg.norm(combined(updates).model) < 1.2 * honest
+    assert np.linalg.norm(combined(updates, clip=0).model) > 1e4 * honest
+
+
+def test_users_without_misclassified_examples_change_nothing():
+    result = combined([ZEROS, ZEROS])
+    assert not result.model.any()
+    assert combined([ZEROS, ZEROS, *random_updates(1)], before=result.server_state).model.all()
+
+
+def with_head(classes, features, **base):
+    default = load_manifest(DEFAULT_ARTIFACTS, verify=False)
+    tensors = (
+        TrainableTensor(name="weight", shape=(classes, features), offset=0),
+        TrainableTensor(name="bias", shape=(classes,), offset=classes * features),
+    )
+    count = classes * (features + 1)
+    files = default.files | {TRAINABLE: default.files[TRAINABLE].model_copy(update={"size": 4 * count})}
+    model = default.model.model_copy(update={"classes": tuple(map(str, range(classes)))})
+    changes = {"trainable": tensors, "trainable_count": count, "files": files, "model": model, "base": base}
+    return default.model_copy(update=changes)
+
+
+@pytest.mark.parametrize(
+    ("manifest", "expected"),
+    [
+        (with_head(1000, 768), "whitened"),
+        (with_head(1000, 1000), "whitened"),
+        (with_head(1000, 1001), "fedavg"),
+        (with_head(1000, 768, fresh_head=True), "fedavg"),
+        (with_head(10, 8), "fedavg"),
+    ],
+)
+def test_commands_choose_it_for_heads_that_know_imagenet(tmp_path, manifest, expected):
+    (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
+    assert strategy_for(DEFAULT_USERS_DATA, tmp_path) == expected
+
+
+def test_other_models_are_refused_before_the_run():
+    run = config().model_copy(update={"strategy": "whitened"})
+    check_methods(run, with_head(1000, 768))
+    with pytest.raises(SettingsConflictError, match="set to 1000 classes") as raised:
+        check_methods(run, with_head(100, 64))
+    assert raised.value.hint == "pass --strategy-set classes=100"
+    for manifest in (load_manifest(DEFAULT_ARTIFACTS, verify=False), with_head(3000, 2049)):
+        with pytest.raises(SettingsConflictError, match="trains only a linear head"):
+            check_methods(run, manifest)
