@@ -36,7 +36,7 @@ class RoundRow(NamedTuple):
 
     ``mismatched_images`` counts examples whose label differs from the prediction of the model that the round starts
     from. ``trained_images`` counts an example once for each epoch and augmented copy. Both are sums over the accepted
-    updates.
+    updates. ``own_accuracy_before`` is that model's accuracy on the users' own labelled examples.
 
     In runs that estimate a quantity, ``accuracy`` is R². Only these runs have a ``mean_absolute_error``. Only runs
     with a backdoor have ``backdoor``, the fraction of images with its patch that the model takes for the target class.
@@ -56,6 +56,7 @@ class RoundRow(NamedTuple):
     failed: str | None
     mean_absolute_error: float | None = None
     backdoor: float | None = None
+    own_accuracy_before: float | None = None
 
 
 class UserRow(NamedTuple):
@@ -123,8 +124,11 @@ def round_rows(view: RunView) -> list[RoundRow]:
     Raises:
         NoSuchRunError: the run has not started.
     """
-    report = build_report(view, None)
-    rows = [RoundRow(**{name: getattr(report_row, name) for name in RoundRow._fields}) for report_row in report.rounds]
+    own, reported = view.own_accuracy, RoundRow._fields[:-1]
+    rows = [
+        RoundRow(**{name: getattr(row, name) for name in reported}, own_accuracy_before=own.get(row.round - 1))
+        for row in build_report(view, None).rounds
+    ]
     if view.base is None or view.started is None:
         return rows
     model, base = view.started.base_model.sha256, view.base
@@ -205,7 +209,7 @@ def _rounds_table(view: RunView) -> ResultTable:
     columns, rows = _columns(RoundRow), round_rows(view)
     metric = metric_of(view.started.config.kind if view.started else DEFAULT_KIND)
     attack = view.started.config.attack if view.started else None
-    unused = {"mean_absolute_error"} if metric is ACCURACY else set()
+    unused = {"mean_absolute_error"} if metric is ACCURACY else {"own_accuracy_before"}
     if attack is None or attack.kind != "backdoor":
         unused.add("backdoor")
     shown = {metric.key if name == "accuracy" else name: kind for name, kind in columns.items() if name not in unused}
