@@ -46,12 +46,16 @@ def expected_first_round(config: RunConfig, sources: RunSources, read: ReadSourc
     count = sum(map(len, read.owned)) * config.fraction
     passes = count * (1 + wrong * steps.augmentations * (steps.select == "mismatched"))
     cores = min(available_cores(), mix.native + available_cores() * mix.browser)
-    seconds = passes * each_s / cores * (BROWSER_FACTOR if mix.browser else 1)
+    each_s *= BROWSER_FACTOR if mix.browser else 1
+    seconds = passes * each_s / cores
     if seconds < SHORTEST_S:
         return ""
     things = noun_for_examples(config.kind)
     copies = f", and for {steps.augmentations} copies of those that it predicts wrong" if steps.augmentations else ""
+    later = "later rounds find the results"
+    if mix.browser > 1 or (mix.browser and mix.native):
+        later = "later rounds repeat much of this, because a browser shares its results with no other client"
     return (
-        f"the first round takes {about(seconds)}, because the model needs {each_s:.1f} s for each of {count:.0f} "
-        f"{things}{copies}; later rounds find the results"
+        f"the first round takes {about(seconds)}, because a core needs {each_s:.1f} s for each of {count:.0f} "
+        f"{things}{copies}; {later}"
     )
