@@ -75,20 +75,19 @@ def label_held_out(users: Path, labelling: LabellingSpec) -> None:
         typer.Exit: the operator interrupted it.
     """
     # Imported here, because the client of the API takes seconds to import.
-    from fedbus.agents.labeller.label_dataset import label_dataset
+    from fedbus.agents.labeller.label_dataset import label_dataset, why_unlabelled
 
-    folder = users.parent / HELD_OUT
+    folder, settings = users.parent / HELD_OUT, LabellerSettings()
     total = len(load_dataset(folder, verify=False))
     with progress_bar("labelling held_out", total) as show:
-        work = label_dataset(
-            folder, labelling, LabellerSettings(), progress=lambda done, _: show(done), drop_unlabelled=True
-        )
+        work = label_dataset(folder, labelling, settings, progress=lambda done, _: show(done), drop_unlabelled=True)
         labelled = asyncio.run(until_interrupted(work))
     if labelled is None:
         errors.print("interrupted; all labels so far are kept. Type the same command to continue", soft_wrap=True)
         raise typer.Exit(INTERRUPTED)
     if labelled < total:
-        _print(f"{total - labelled} of {total} held-out examples got no label, and are left out")
+        line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
+        _print(f"{line} ({why})" if (why := why_unlabelled(labelling, settings)) else line)
 
 
 def _classes_of(source: Path) -> list[str] | None:

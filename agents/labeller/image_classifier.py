@@ -17,6 +17,7 @@ from PIL import Image
 from transformers import AutoImageProcessor, AutoModelForImageClassification
 from transformers.utils.logging import disable_progress_bar
 
+from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
 from fedbus.agents.labeller.errors import LabelModelError
 from fedbus.artifacts.errors import ExportError
@@ -35,15 +36,16 @@ class ImageClassifier:
     Args:
         source: name of the model on the Hugging Face hub, or a folder written by ``save_pretrained``.
         classes: the classes to choose from.
+        min_probability: probability that the best of these classes must have. Other images get no label.
 
     Attributes:
-        version: identifies the model's weights, its image processor and the classes.
+        version: identifies the model's weights, its image processor, the classes and ``min_probability``.
 
     Raises:
         LabelModelError: the model cannot be loaded, is not an image classifier, or knows none of the classes.
     """
 
-    def __init__(self, source: str, classes: Sequence[str]) -> None:
+    def __init__(self, source: str, classes: Sequence[str], min_probability: float) -> None:
         disable_progress_bar()
         try:
             with loading(source):
@@ -67,13 +69,13 @@ class ImageClassifier:
             )
         if (known := len(set(found.values()))) < len(classes):
             log.warning("%s knows %d of the %d classes, and gives each image one of these", source, known, len(classes))
-        self._model = model.eval()
+        self._model, self._min_probability = model.eval(), min_probability
         self._mode = _MODES.get(getattr(model.config, "num_channels", 3), "RGB")
         self._known, self._names = list(found), [classes[index] for index in found.values()]
         self.version = self._digest()
 
-    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[str]:
-        """Return the most probable class of each image, uint8 [height, width, channels].
+    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
+        """Return the most probable class of each image, uint8 [height, width, channels], as a failure if it is unsure.
 
         This uses one core. Several threads may call it at the same time.
         """
@@ -83,10 +85,14 @@ class ImageClassifier:
         pictures = [Image.fromarray(image[..., 0] if is_grey else image).convert(self._mode) for image in images]
         with torch.inference_mode():
             logits = self._model(**self._processor(pictures, return_tensors="pt")).logits
-        return [self._names[index] for index in logits[:, self._known].argmax(dim=1).tolist()]
+        probabilities, indices = logits[:, self._known].softmax(dim=1).max(dim=1)
+        return [
+            Answer(self._names[index], "" if probability >= self._min_probability else "unknown")
+            for probability, index in zip(probabilities.tolist(), indices.tolist(), strict=True)
+        ]
 
     def _digest(self) -> str:
-        settings = [self._processor.to_json_string(), self._known, self._names]
+        settings = [self._processor.to_json_string(), self._known, self._names, self._min_probability]
         digest = hashlib.sha256(json.dumps(settings).encode())
         for tensor in self._model.state_dict().values():
             digest.update(tensor.contiguous().numpy())

@@ -55,8 +55,18 @@ async def label_dataset(
         images = {entry.id: image for entry, image in zip(entries, dataset.images, strict=True)}
         labels = (await label_images(images, dataset.classes, spec, settings, on_answers=advance)).matched
     if not labels:
-        raise NothingLabelledError(f"no image of {folder} got a label")
+        raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
     write_labels(dataset, labels, dataset.classes, drop_unlabelled=drop_unlabelled)
     if done < total:
         progress(total, total)
     return len(labels)
+
+
+def why_unlabelled(spec: LabellingSpec, settings: LabellerSettings) -> str:
+    """Return why an image classifier leaves images without a label, or an empty text for other providers."""
+    if spec.provider != "model":
+        return ""
+    return (
+        f"{spec.model} labels only what it is at least {settings.min_probability:.0%} sure of; "
+        "FEDBUS_LABELLER_MIN_PROBABILITY=0 labels all"
+    )

@@ -43,8 +43,8 @@ class ModelLabeller:
         for start in range(0, len(new), at_once):
             group = new[start : start + at_once]
             batches = [[by_digest[digest] for digest in group[at : at + _BATCH]] for at in range(0, len(group), _BATCH)]
-            names = await asyncio.gather(*(asyncio.to_thread(self._classifier.classify, batch) for batch in batches))
-            classified = {digest: Answer(name) for digest, name in zip(group, chain(*names), strict=True)}
+            given = await asyncio.gather(*(asyncio.to_thread(self._classifier.classify, batch) for batch in batches))
+            classified = dict(zip(group, chain(*given), strict=True))
             self._cache.keep(classified)
             self._on_answers(len(classified))
             answers |= classified
@@ -61,7 +61,7 @@ class ModelProvider(FreeProvider):
         self._labeller, self._load, self._matcher = labeller, load, matcher
 
     async def label(self, user: UserShard) -> UserLabels:
-        """Return the most probable class of each of the user's images."""
+        """Return the most probable class of each of the user's images, if the classifier is sure enough."""
         return settle(await self._labeller.answers(await self._load(user.shard)), self._matcher)
 
 
@@ -87,7 +87,7 @@ async def model_labeller(
         check_provider(spec.provider, settings, model=spec.model)
         from fedbus.agents.labeller.image_classifier import ImageClassifier
 
-        return ImageClassifier(spec.model, classes)
+        return ImageClassifier(spec.model, classes, settings.min_probability)
 
     # In a thread, because the heartbeats continue meanwhile.
     classifier = await asyncio.to_thread(load)

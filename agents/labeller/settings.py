@@ -81,6 +81,12 @@ class LabellerSettings(BaseSettings):
         le=100,
         description="similarity, in percent, from which an answer counts as a misspelled class name",
     )
+    min_probability: float = Field(
+        default=0.4,
+        ge=0,
+        lt=1,
+        description="probability that an image classifier must give its best class; other images get no label",
+    )
     openai_api_key: SecretStr | None = Field(
         default=None, validation_alias="OPENAI_API_KEY", description="key for the API of the provider openai"
     )

@@ -1,17 +1,19 @@
 """Measure what users' photos teach a ViT-base: ``python -m benchmarks.scenario``.
 
 Another vision model labels the photos, and simulated users train where prediction and label differ. Each seed holds out
-other photos. The first run computes the frozen layers for all photos and their copies, which takes half an hour on two
-cores. Later runs with any settings take a minute.
+other photos. The first run computes the frozen layers for all photos and their copies, which takes up to half an hour
+on two cores. Later runs with any settings take a minute.
 
 The benchmark prints the share of photos whose prediction agrees with the label: of the users' own photos, and of the
 held-out ones. "Lost" are the held-out photos that the base model predicted right, and the newest model predicts wrong.
+The labeller gives no label if it is unsure. The last line of a run also counts these photos, with its best guess.
 """
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import tempfile
 import tomllib
 from pathlib import Path
 
@@ -27,31 +29,20 @@ from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.labeller.label_dataset import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
-from fedbus.agents.run_control.pretrained_artifacts import pretrained_artifacts
-from fedbus.agents.schemas.run_config import LabellingSpec
+from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
+from fedbus.agents.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 
-MODEL, LABELLER = "google/vit-base-patch16-224", "microsoft/resnet-50"
+LABELLING = LabellingSpec(provider="model", model=EXAMPLE_MODEL)
 HELD_OUT_SHARE = 0.2
 
 
-def prepared(photos: Path, artifacts: Path, seed: int) -> Path:
-    """Return a folder with two labelled datasets. Prepare it if it does not exist."""
-    folder = OUT / f"{photos.name}-{seed}"
-    if not (folder / "labelled").exists():
-        prepare_data(Preparation(photos, folder, model=artifacts, held_out=HELD_OUT_SHARE, seed=seed))
-        labelling = LabellingSpec(provider="model", model=LABELLER)
-        for part in (HELD_OUT, USERS):
-            asyncio.run(label_dataset(folder / part, labelling, LabellerSettings(), drop_unlabelled=True))
-        (folder / "labelled").touch()
-    return folder
-
-
 class Judge:
-    """Predicts the held-out photos, for which the frozen layers run only once."""
+    """Labels the held-out photos in the folder ``data``, and predicts them. The frozen layers run only once."""
 
-    def __init__(self, artifacts: Path, data: Path) -> None:
+    def __init__(self, artifacts: Path, data: Path, settings: LabellerSettings) -> None:
+        asyncio.run(label_dataset(data / HELD_OUT, LABELLING, settings, drop_unlabelled=True))
         manifest, dataset = load_manifest(artifacts, verify=False), load_dataset(data / HELD_OUT)
         paths, kind = artifact_paths(manifest, artifacts), open_kind(manifest.kind, manifest.model)
         engine = open_remembering(manifest, paths, choice=choose(offered=manifest.offered), threads=2)
@@ -59,43 +50,56 @@ class Judge:
         self._scorer = HeldOutScorer(engine, kind, dataset.examples, dataset.labels, classes=classes)
         self._labels = dataset.labels
 
-    def is_right(self, parameters: bytes) -> NDArray[np.bool_]:
-        """Return for each photo whether the model with these parameters predicts its label."""
+    def compare(self, base: bytes, newest: bytes) -> str:
+        """Return the agreement of the models with these parameters, and how many right predictions were lost."""
+        before, after = self._is_right(base), self._is_right(newest)
+        lost, right = (before & ~after).sum(), before.sum()
+        agreement = f"{before.mean():.1%} → {after.mean():.1%}"
+        return f"{len(before)} photos, {agreement}, lost {lost} of {right} ({lost / right:.1%})"
+
+    def _is_right(self, parameters: bytes) -> NDArray[np.bool_]:
         outputs = asyncio.run(self._scorer.outputs(np.frombuffer(parameters, "<f4").astype(np.float32)))
         return np.asarray(outputs.argmax(1) == self._labels)
 
 
-def measure(data: Path, artifacts: Path, seed: int, rounds: int, settings: dict[str, object]) -> None:
-    """Simulate one run, and print a line for each round and the share of lost photos."""
-    judge = Judge(artifacts, data)
-    sources = {"data": data / USERS, "artifacts": artifacts}
-    run = fedbus.simulate({**settings, "rounds": rounds, "seed": seed, "sources": sources})
-    started, own, objects = run.view.started, run.view.own_accuracy, run._bus.objects.contents
-    assert started is not None
-    for number, accuracy in run.view.held_out_accuracy.items():
-        mine = f"{own[number]:.1%}" if number in own else "    –"
-        print(f"  seed {seed}, round {number:2}: own {mine}, held-out {accuracy:.1%}")
-    newest = run.view.rounds[max(run.view.rounds)].rules.published
+def measure(settings: dict[str, object], judges: dict[str, Judge]) -> None:
+    """Simulate one run, and print the agreement after each round and the verdict of each judge."""
+    run = fedbus.simulate({"labelling": LABELLING.model_dump(), **settings})
+    view, objects = run.view, run._bus.objects.contents
+    for name, shares in (("own photos", view.own_accuracy), ("held-out photos", view.held_out_accuracy)):
+        print(f"  {name} by round, %:", *(f"{100 * share:.1f}" for share in shares.values()))
+    newest = view.rounds[max(view.rounds)].rules.published
+    assert view.started is not None
     assert newest is not None
-    before, after = (judge.is_right(objects[ref.sha256]) for ref in (started.base_model, newest.model))
-    print(f"  seed {seed}: lost {(before & ~after).sum() / before.sum():.1%} of the held-out photos", flush=True)
+    for name, judge in judges.items():
+        print(f"  {name}:", judge.compare(objects[view.started.base_model.sha256], objects[newest.model.sha256]))
 
 
 def main() -> None:
-    """Measure several seeds with the same settings."""
+    """Measure each strategy with several seeds."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--photos", type=Path, help="folder of photos; default: 2,500 made from Debian's packages")
     parser.add_argument("--seeds", type=int, default=3)
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=10)
+    parser.add_argument("--strategies", nargs="+", default=["whitened", "fedavg"])
     parser.add_argument("--set", nargs="*", default=[], metavar="NAME=VALUE", help="settings such as training.epochs=2")
     arguments = parser.parse_args()
     photos = arguments.photos or OUT / "photos"
     if not photos.exists():
         write_photos(photos, 2_500)
-    artifacts = pretrained_artifacts(MODEL, report=print, stage=print)
-    settings = tomllib.loads("\n".join(arguments.set))
+    artifacts = pretrained_artifacts(DEFAULT_MODEL, report=print, stage=print)
+    chosen = {"rounds": arguments.rounds, **tomllib.loads("\n".join(arguments.set))}
+    labellers = {"held out": LabellerSettings(), "with the unsure ones": LabellerSettings(min_probability=0)}
     for seed in range(arguments.seeds):
-        measure(prepared(photos, artifacts, seed), artifacts, seed, arguments.rounds, settings)
+        with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as temporary:
+            folders = {name: Path(temporary, name) for name in labellers}
+            for folder in folders.values():
+                prepare_data(Preparation(photos, folder, model=artifacts, held_out=HELD_OUT_SHARE, seed=seed))
+            judges = {name: Judge(artifacts, folders[name], settings) for name, settings in labellers.items()}
+            sources = {"data": folders["held out"] / USERS, "artifacts": artifacts}
+            for strategy in arguments.strategies:
+                print(f"seed {seed}, {strategy}", flush=True)
+                measure({**chosen, "seed": seed, "strategy": strategy, "sources": sources}, judges)
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ from PIL import Image
 from transformers import ViTForImageClassification, ViTImageProcessor, ViTModel, pipeline
 
 from fedbus.agents.labeller import model_provider, providers
-from fedbus.agents.labeller.errors import LabelModelError
+from fedbus.agents.labeller.errors import LabelModelError, NothingLabelledError
 from fedbus.agents.labeller.image_classifier import ImageClassifier
 from fedbus.agents.labeller.label_dataset import label_dataset
 from fedbus.agents.labeller.providers import check_provider
@@ -47,8 +47,8 @@ def dataset(folder: Path, *classes: str, channels: int = 3) -> Path:
     return folder
 
 
-async def label(folder: Path, model: Path, tmp_path: Path, **options: Any) -> tuple[int, Dataset]:
-    settings = LabellerSettings(cache=tmp_path / "cache.sqlite")
+async def label(folder: Path, model: Path, tmp_path: Path, least: float = 0, **options: Any) -> tuple[int, Dataset]:
+    settings = LabellerSettings(cache=tmp_path / "cache.sqlite", min_probability=least)
     spec = LabellingSpec.model_validate({"provider": f"model:{model}"})
     return await label_dataset(folder, spec, settings, **options), load_dataset(folder)
 
@@ -63,6 +63,24 @@ async def test_images_get_the_labels_that_a_pipeline_of_transformers_gives_them(
     assert len(set(expected)) > 1
     assert count == IMAGES
     assert shown == [(8, IMAGES), (IMAGES, IMAGES)]
+
+
+async def test_images_of_which_the_classifier_is_unsure_get_no_label(model: Path, tmp_path: Path) -> None:
+    folder = dataset(tmp_path / "data", *CLASSES)
+    classify = pipeline("image-classification", model=str(model))
+    best = [classify(Image.fromarray(image))[0] for image in load_dataset(folder).images]
+    scores = sorted(answer["score"] for answer in best)
+    least = (scores[3] + scores[4]) / 2
+    count, found = await label(folder, model, tmp_path, least)
+    assert count == IMAGES - 4
+    assert [entry.label for entry in found.manifest.images] == [
+        answer["label"] if answer["score"] > least else None for answer in best
+    ]
+    # The cache does not answer for another limit.
+    assert (await label(folder, model, tmp_path))[0] == IMAGES
+    with pytest.raises(NothingLabelledError) as raised:
+        await label(folder, model, tmp_path, 0.9999)
+    assert "FEDBUS_LABELLER_MIN_PROBABILITY=0" in raised.value.hint
 
 
 async def test_the_most_probable_of_the_known_classes_is_chosen(
@@ -87,7 +105,7 @@ async def test_an_interrupted_labelling_continues_where_it_stopped(
     folder, classified = dataset(tmp_path / "data", *CLASSES), list[int]()
     original = ImageClassifier.classify
 
-    def classify(self: ImageClassifier, images: Any) -> list[str]:
+    def classify(self: ImageClassifier, images: Any) -> list[Any]:
         if classified == [8]:
             classified.append(0)
             raise KeyError("interrupted")
