@@ -9,6 +9,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
+import fedbus
+from fedbus.agents.cli.run_source import RECORDING
 from tests.commands.conftest import Shell
 from tests.unit.agents.labeller.test_model_provider import saved
 
@@ -21,14 +23,16 @@ def photos(shell: Shell) -> Path:
     pixels = np.random.default_rng(3).integers(0, 256, (15, 20, 20, 3), np.uint8)
     for number, image in enumerate(pixels):
         Image.fromarray(image).save(folder / f"{number}.png")
-    saved(shell.folder / "vit")
+    saved(shell.folder / "vit", hidden_size=4)
     saved(shell.folder / "labeller", hidden_size=32)
     return folder
 
 
 async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell: Shell, photos: Path) -> None:
     command = ("demo", "--model", "vit", "--data", "photos", "--labeller", "model:labeller", "--clients", "native:1")
-    cache = {"XDG_CACHE_HOME": str(shell.folder / "cache")}
+    # A labeller with random weights is never sure.
+    cache = {"XDG_CACHE_HOME": str(shell.folder / "cache"), "FEDBUS_LABELLER_MIN_PROBABILITY": "0"}
+    command += ("--strategy", "whitened", "--strategy-set", "classes=5")
     command += ("--users", "3", "--examples", "4", "--rounds", "2", "--out", "shown")
     interrupted = await shell.start(*command, **cache)
     await interrupted.says("dashboard: http", within_s=120)
@@ -43,6 +47,9 @@ async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell:
     assert (out / "inference.onnx").is_file()
     assert (out / "report.json").is_file()
     assert not (out / "state").exists()
+    replayed = fedbus.replay(out / RECORDING)
+    assert replayed.differences == []
+    assert fedbus.load_recording(out / RECORDING).view.rounds[2].rules.published.server_state is not None
 
 
 async def test_a_model_needs_photos_and_no_artifacts(shell: Shell, photos: Path) -> None:
