@@ -28,7 +28,8 @@ because it is not redrawn."""
 LOG_CHECK_S = 0.5
 """Seconds between two checks whether a log needs a line about the progress."""
 SHORTEST_SILENCE_S, LONGEST_SILENCE_S = 8.0, 60.0
-"""Seconds without a line after which a log gets one about the progress: at first, and after some minutes."""
+"""Seconds without a line after which a log gets one about the progress: while the run goes on, and once it
+has stood still for minutes."""
 
 
 class RunDisplay:
@@ -44,10 +45,11 @@ class RunDisplay:
         self._latest = deque[str](maxlen=LATEST)
         self._missing: Sequence[str] = ()
         self._printed = set[str]()
-        self._printed_at = time.monotonic()
+        self._printed_at = self._news_at = time.monotonic()
 
     def add_event(self, stored: Stored) -> None:
         """Apply the run's next event, and show its line."""
+        self._news_at = time.monotonic()
         if not self.view.fold(stored) or stored.sequence <= self._since:
             return
         line = log_line(stored, self.view) if self._live is None else detailed_line(stored, self.view)
@@ -65,6 +67,7 @@ class RunDisplay:
 
     def add_progress(self, progress: Progress) -> None:
         """Apply a client's progress. A log mentions it before the first update of a round."""
+        self._news_at = time.monotonic()
         self.view.note(progress)
 
     def show_missing(self, lines: Sequence[str]) -> None:
@@ -80,11 +83,10 @@ class RunDisplay:
         """Redraw a live display until cancelled. Without one, print the progress whenever no line came for a while."""
         if self._live is not None:
             await keep_drawing(self._live, self.picture)
-        began = time.monotonic()
         while True:
             await asyncio.sleep(LOG_CHECK_S)
             now = time.monotonic()
-            if now - self._printed_at >= longest_silence(now - began):
+            if now - self._printed_at >= longest_silence(now - self._news_at):
                 self._print(datetime.now(UTC), progress_line(self.view, datetime.now(UTC)))
 
     def picture(self, height: int) -> RunPicture:
@@ -94,9 +96,9 @@ class RunDisplay:
         return RunPicture(self.view, datetime.now(UTC), height, tuple(self._latest), self._missing)
 
 
-def longest_silence(shown_s: float) -> float:
-    """Return after how many seconds a log needs another line if it has been shown for ``shown_s`` seconds."""
-    return min(LONGEST_SILENCE_S, max(SHORTEST_SILENCE_S, shown_s / 5))
+def longest_silence(still_s: float) -> float:
+    """Return after how many seconds a log needs another line if the run has had no news for ``still_s`` seconds."""
+    return min(LONGEST_SILENCE_S, max(SHORTEST_SILENCE_S, still_s / 5))
 
 
 @contextlib.contextmanager

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
+from statistics import fmean
 
 from fedbus.agents.cli.event_lines import things_in
 from fedbus.agents.core.views.pace import about, time_left
@@ -17,13 +18,14 @@ def newest_round(view: RunView) -> RoundView | None:
 
 
 def progress_line(view: RunView, now: datetime) -> str:
-    """Return a line such as "round 2: 38 of 100 updates, about 9 min to go; run: about 30 min"."""
+    """Return a line such as "round 2: 38 of 100 updates, 8.7 s a user, about 9 min to go; run: about 30 min"."""
     round_, left = newest_round(view), time_left(view, now)
     if round_ is None or left.round is None:
         return waits_for(view)
     run = "" if left.run is None or left.run == left.round else f"; run: {about(left.run)}"
     have = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
-    return f"{have}, {about(left.round)} to go{run}"
+    each = fmean(task.predict_s + task.train_s for task in round_.tasks.values() if task.counts)
+    return f"{have}, {each:.1f} s a user, {about(left.round)} to go{run}"
 
 
 def waits_for(view: RunView) -> str:

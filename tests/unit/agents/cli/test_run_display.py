@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 
@@ -117,7 +118,7 @@ def test_a_lower_learning_rate_is_suggested_from_a_loss_of_one_point(accuracy: f
 async def test_a_log_tells_the_progress_while_no_event_comes(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(run_display_module, "longest_silence", lambda shown_s: 0.0)
+    monkeypatch.setattr(run_display_module, "longest_silence", lambda still_s: 0.0)
     monkeypatch.setattr(run_display_module, "LOG_CHECK_S", 0.01)
     told = ""
 
@@ -133,9 +134,23 @@ async def test_a_log_tells_the_progress_while_no_event_comes(
             await wait_for(has_told)
 
 
-@pytest.mark.parametrize(("shown_s", "silence_s"), [(0, 8), (100, 20), (5_000, 60)])
-def test_a_log_is_never_silent_for_more_than_a_minute_and_less_at_first(shown_s: float, silence_s: float) -> None:
-    assert longest_silence(shown_s) == silence_s
+async def test_a_run_that_goes_on_gets_lines_as_often_as_at_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked, clock = list[float](), SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(run_display_module, "time", clock)
+    monkeypatch.setattr(run_display_module, "longest_silence", lambda still_s: asked.append(still_s) or 1e9)
+    monkeypatch.setattr(run_display_module, "LOG_CHECK_S", 0.01)
+    with run_display(RUN) as display:
+        async with background(display.refresh()):
+            await wait_for(lambda: asked)
+            clock.monotonic = lambda: 900.0
+            await wait_for(lambda: asked[-1] == 900)
+            display.add_event(Stored(1, START, new_event(run_started(config(users=2)), source="test")))
+            await wait_for(lambda: asked[-1] == 0)
+
+
+@pytest.mark.parametrize(("still_s", "silence_s"), [(0, 8), (100, 20), (5_000, 60)])
+def test_a_log_is_never_silent_for_more_than_a_minute_and_less_after_news(still_s: float, silence_s: float) -> None:
+    assert longest_silence(still_s) == silence_s
 
 
 def test_who_looks_on_sees_each_step(recorded_run: Recording) -> None:
