@@ -5,7 +5,7 @@ other photos. The first run computes the frozen layers for all photos and their 
 on two cores. Later runs with any settings take a minute.
 
 The benchmark prints the share of photos whose prediction agrees with the label: of the users' own photos, and of the
-held-out ones. "Lost" are the held-out photos that the base model predicted right, and the newest model predicts wrong.
+held-out ones. "Lost" are the photos that the base model predicted right, and the newest model predicts wrong.
 The labeller gives no label if it is unsure. The last line of a run also counts these photos, with its best guess.
 """
 
@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import shutil
 import tempfile
 import tomllib
 from pathlib import Path
@@ -39,11 +40,11 @@ HELD_OUT_SHARE = 0.2
 
 
 class Judge:
-    """Labels the held-out photos in the folder ``data``, and predicts them. The frozen layers run only once."""
+    """Labels the photos of the dataset in the folder ``data``, and predicts them. The frozen layers run only once."""
 
     def __init__(self, artifacts: Path, data: Path, settings: LabellerSettings) -> None:
-        asyncio.run(label_dataset(data / HELD_OUT, LABELLING, settings, drop_unlabelled=True))
-        manifest, dataset = load_manifest(artifacts, verify=False), load_dataset(data / HELD_OUT)
+        asyncio.run(label_dataset(data, LABELLING, settings, drop_unlabelled=True))
+        manifest, dataset = load_manifest(artifacts, verify=False), load_dataset(data)
         paths, kind = artifact_paths(manifest, artifacts), open_kind(manifest.kind, manifest.model)
         engine = open_remembering(manifest, paths, choice=choose(offered=manifest.offered), threads=2)
         classes = manifest.model.classes
@@ -89,14 +90,20 @@ def main() -> None:
         write_photos(photos, 2_500)
     artifacts = pretrained_artifacts(DEFAULT_MODEL, report=print, stage=print)
     chosen = {"rounds": arguments.rounds, **tomllib.loads("\n".join(arguments.set))}
-    labellers = {"held out": LabellerSettings(), "with the unsure ones": LabellerSettings(min_probability=0)}
     for seed in range(arguments.seeds):
         with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as temporary:
-            folders = {name: Path(temporary, name) for name in labellers}
-            for folder in folders.values():
-                prepare_data(Preparation(photos, folder, model=artifacts, held_out=HELD_OUT_SHARE, seed=seed))
-            judges = {name: Judge(artifacts, folders[name], settings) for name, settings in labellers.items()}
-            sources = {"data": folders["held out"] / USERS, "artifacts": artifacts}
+            data, copy = Path(temporary, "data"), Path(temporary, "copy")
+            prepare_data(Preparation(photos, data, model=artifacts, held_out=HELD_OUT_SHARE, seed=seed))
+            # A judge removes the photos without a label. Users keep theirs.
+            shutil.copytree(data, copy)
+            judges = {
+                "own": Judge(artifacts, copy / USERS, LabellerSettings()),
+                "held out": Judge(artifacts, data / HELD_OUT, LabellerSettings()),
+                "held out, with the unsure ones": Judge(
+                    artifacts, copy / HELD_OUT, LabellerSettings(min_probability=0)
+                ),
+            }
+            sources = {"data": data / USERS, "artifacts": artifacts}
             for strategy in arguments.strategies:
                 print(f"seed {seed}, {strategy}", flush=True)
                 measure({**chosen, "seed": seed, "strategy": strategy, "sources": sources}, judges)
