@@ -15,6 +15,7 @@ from rich.table import Table
 
 from fedbus.agents.cli.aliases import AliasCommand
 from fedbus.agents.cli.console import console, errors
+from fedbus.agents.cli.progress_bar import stages
 from fedbus.agents.schemas.counting import number_of
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ArtifactManifest, BuildInfo, load_manifest
@@ -170,8 +171,7 @@ def build(
     if model is not None:
         source = labels or data
         window = window or (None if source is None else _text_length(source))
-        with errors.status("loading") as status:
-            stage = status.update if errors.is_terminal else errors.print
+        with stages() as stage:
             base = _load_model(
                 model, train or "full", _labels_of(source), window=window, licence=licence, seed=seed, stage=stage
             )
@@ -192,9 +192,7 @@ def build(
         prefix=backbone_dtype.value,
     )
     command = f"fedbus {shlex.join(sys.argv[1:])}"
-    with errors.status("loading") as status:
-        # Without a terminal, `status` prints nothing, and large models take minutes.
-        stage = status.update if errors.is_terminal else errors.print
+    with stages() as stage:
         manifest = build_artifacts(base, options, directory, command=command, stage=stage)
     _print(manifest, directory)
     if model is None and data is not None:

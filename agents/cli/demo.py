@@ -16,7 +16,7 @@ from fedbus.agents.cli.console import console, errors, print_notice
 from fedbus.agents.cli.demo_data import is_prepared, label_held_out, prepare_source
 from fedbus.agents.cli.expected_time import expected_first_round
 from fedbus.agents.cli.long_running import INTERRUPTED, Threads, until_interrupted
-from fedbus.agents.cli.progress_bar import progress_bar
+from fedbus.agents.cli.progress_bar import busy_with
 from fedbus.agents.cli.report import make_report
 from fedbus.agents.cli.run_config_options import DataOptions, fit_to_data, is_given, make_config, parse_labeller
 from fedbus.agents.cli.run_display import run_display
@@ -255,9 +255,10 @@ async def _demo(
             if not models:
                 console.print(f"no round produced a model, so {INFERENCE} was not written")
             for folder, (number, _) in models.items():
-                async with fetched_model(bus, started, number) as model:
-                    for path in await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,)):
-                        console.print(str(path), soft_wrap=True)
+                with busy_with(f"writing {folder / INFERENCE}"):
+                    async with fetched_model(bus, started, number) as model:
+                        paths = await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
+                console.print(*paths, sep="\n", soft_wrap=True)
     return finished.status
 
 
@@ -266,8 +267,8 @@ async def _record(bus: Bus, view: RunView, path: Path) -> None:
     assert view.started is not None
     size = view.started.base_model.size * sum(round_.submitted for round_ in view.rounds.values())
     is_large = size > MOST_RECORDED_BYTES
-    with progress_bar("recording") as progress:
-        await record_run(bus, view.run, path, include="summary" if is_large else "replay", progress=progress)
+    with busy_with(f"writing {path.name}"):
+        await record_run(bus, view.run, path, include="summary" if is_large else "replay")
     if is_large:
         console.print(
             f"{path.name} lacks the updates, which have {size_text(size)} and which only a replay needs",
@@ -281,7 +282,7 @@ async def _started(bus: Bus, run: str, config: RunConfig, sources: RunSources) -
     if stored is not None and isinstance(stored.event.data, RunStarted):
         started = stored.event.data
     else:
-        console.print("storing data and model ...")
-        started = await start_run(bus, run, config, sources)
+        with busy_with("storing data and model"):
+            started = await start_run(bus, run, config, sources)
     await bus.publish(RoundStarted(run=run, round=1))
     return started

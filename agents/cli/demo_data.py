@@ -11,7 +11,7 @@ import typer
 from fedbus.agents.cli.console import console, errors
 from fedbus.agents.cli.data_messages import HELD_OUT_SHARE, print_prepared, print_summary, progress_of_steps
 from fedbus.agents.cli.long_running import INTERRUPTED, until_interrupted
-from fedbus.agents.cli.progress_bar import progress_bar
+from fedbus.agents.cli.progress_bar import progress_bar, stages
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
 from fedbus.agents.run_control.pretrained_artifacts import pretrained_artifacts
@@ -52,9 +52,7 @@ def prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bo
         if source.is_dir() and not any(path.suffix.lower() in image_suffixes() for path in source.rglob("*")):
             raise PreparationError(f"{source} has no photos", hint="leave out --model for other data")
         classes = _classes_of(source) if has_labels else None
-        with errors.status(f"loading {model}") as status:
-            # Without a terminal, ``status`` prints nothing, and large models take minutes.
-            stage = status.update if errors.is_terminal else errors.print
+        with stages() as stage:
             artifacts = pretrained_artifacts(model, classes, report=_print, stage=stage)
     request = Preparation(source, out, model=artifacts, held_out=HELD_OUT_SHARE, seed=seed, for_new_model=model is None)
     with progress_of_steps() as show:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from fedbus.agents.cli.console import errors, print_progress
+from fedbus.artifacts.progress import repeating
 
 LINE_EVERY_S = 5.0
 """Seconds between lines in a log, so that long commands show that they run and do not fill it."""
@@ -42,3 +43,18 @@ def progress_bar(label: str, total: int | None = None) -> Iterator[ShownProgress
     columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=errors, transient=True, disable=not errors.is_terminal) as bar:
         yield ShownProgress(bar, label, total)
+
+
+@contextmanager
+def stages() -> Iterator[Callable[[str], None]]:
+    """Yield a function that names the current part of some work: beside a spinner, or as a line in a log."""
+    with errors.status("loading") as status:
+        yield status.update if errors.is_terminal else print_progress
+
+
+@contextmanager
+def busy_with(work: str) -> Iterator[None]:
+    """Name work that has no countable items, and repeat that every few seconds."""
+    with stages() as stage, repeating(stage) as begin:
+        begin(work)
+        yield

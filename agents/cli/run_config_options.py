@@ -11,8 +11,9 @@ from typing import Any, NamedTuple, get_args
 import typer
 from pydantic import ValidationError
 
-from fedbus.agents.cli.console import console, errors
+from fedbus.agents.cli.console import console
 from fedbus.agents.cli.options import CLIP_TO_MEDIAN, DATA, LABEL_MODEL
+from fedbus.agents.cli.progress_bar import stages
 from fedbus.agents.core.rounds.settings import check_settings, with_defaults
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.models import shutdown_notice
@@ -75,8 +76,8 @@ def fit_to_data(
     if artifacts is not None:
         options = options._replace(artifacts=artifacts)
     elif given["artifacts"] is None:
-        with errors.status("loading") as status:
-            folder = artifacts_for(data, report=lambda line: console.print(line, soft_wrap=True), stage=status.update)
+        with stages() as stage:
+            folder = artifacts_for(data, report=lambda line: console.print(line, soft_wrap=True), stage=stage)
         options = options._replace(artifacts=folder)
     return options
 
