@@ -181,12 +181,11 @@ def demo(
             strategy=strategy,
             strategy_set=strategy_set,
         )
-        if is_new and config.labelling.provider != "truth":
-            label_held_out(data, config.labelling)
+        labelled = label_held_out(data, config.labelling) if is_new and config.labelling.provider != "truth" else 1.0
         sources = RunSources(artifacts, data, held_out, partition)
         # Find errors in the data before anything is started.
         read = read_sources(config, sources)
-        if not continues and (expected := expected_first_round(config, sources, read, mix)):
+        if not continues and (expected := expected_first_round(config, sources, read, mix, labelled)):
             console.print(expected, soft_wrap=True)
         status = asyncio.run(until_interrupted(_demo(run, config, sources, mix, out, threads=threads, port=port)))
         if status is None:

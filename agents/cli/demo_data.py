@@ -65,8 +65,8 @@ def prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bo
     return Prepared(out / USERS, artifacts)
 
 
-def label_held_out(users: Path, labelling: LabellingSpec) -> None:
-    """Label the held-out examples beside the users' dataset with the labeller of the run.
+def label_held_out(users: Path, labelling: LabellingSpec) -> float:
+    """Label the held-out examples beside the users' dataset with the run's labeller. Return the labelled share.
 
     Raises:
         FedbusError: the labeller cannot label them.
@@ -86,6 +86,7 @@ def label_held_out(users: Path, labelling: LabellingSpec) -> None:
     if labelled < total:
         line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
         _print(f"{line} ({why})" if (why := why_unlabelled(labelling, settings)) else line)
+    return labelled / total
 
 
 def _classes_of(source: Path) -> list[str] | None:

@@ -23,10 +23,13 @@ SHORTEST_S = 60.0
 """Shorter rounds need no estimate."""
 
 
-def expected_first_round(config: RunConfig, sources: RunSources, read: ReadSources, mix: ClientMix) -> str:
+def expected_first_round(
+    config: RunConfig, sources: RunSources, read: ReadSources, mix: ClientMix, labelled: float
+) -> str:
     """Return a sentence about the time for the first round, or an empty text if it is short or unknown.
 
-    Later rounds find the results of the frozen layers, which take nearly all of the time.
+    Later rounds find the results of the frozen layers, which take nearly all of the time. ``labelled`` is the share
+    of the users' examples that will get a label. Only these get copies.
     """
     manifest, steps = read.manifest, config.steps
     if "prefix" not in manifest.files or mix == ClientMix():
@@ -44,7 +47,7 @@ def expected_first_round(config: RunConfig, sources: RunSources, read: ReadSourc
     engine.begin(np.fromfile(paths["trainable"], "<f4").astype(np.float32), None)
     wrong = float((kind.predictions(engine.predict(engine.features(inputs))) != labels).mean())
     count = sum(map(len, read.owned)) * config.fraction
-    passes = count * (1 + wrong * steps.augmentations * (steps.select == "mismatched"))
+    passes = count * (1 + labelled * wrong * steps.augmentations * (steps.select == "mismatched"))
     cores = min(available_cores(), mix.native + available_cores() * mix.browser)
     each_s *= BROWSER_FACTOR if mix.browser else 1
     seconds = passes * each_s / cores
