@@ -49,7 +49,7 @@ class Whitened(Strategy[StoredUpdates]):
     VECTORS = ("moments",)
 
     classes: int = Field(default=1_000, ge=2, le=1_000_000, description="outputs of the head")
-    server_learning_rate: float = Field(default=0.45, gt=0, le=1_000)
+    server_learning_rate: float = Field(default=0.5, gt=0, le=1_000)
     damping: float = Field(default=0.01, ge=1e-4, le=1e6, description="larger values whiten less")
     clip: float = Field(
         default=1.5, ge=0, le=1e6, description="scale updates down to this multiple of their median norm; 0: never"

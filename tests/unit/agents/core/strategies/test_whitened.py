@@ -47,7 +47,7 @@ def test_two_rounds_compute_the_documented_steps():
         moments += sum(head(update).T @ head(update) for update in updates)
         mean = np.average(updates, axis=0, weights=weights)
         step = head(mean) @ np.linalg.inv(moments + 0.01 * moments.diagonal().mean() * np.eye(FEATURES))
-        step *= 0.45 * 3**0.5 * np.linalg.norm(head(mean)) / np.linalg.norm(step)
+        step *= 0.5 * 3**0.5 * np.linalg.norm(head(mean)) / np.linalg.norm(step)
         assert np.linalg.norm(head(result.model) - step) < 0.005 * np.linalg.norm(step)
         np.testing.assert_allclose(result.model[WEIGHTS:], mean[WEIGHTS:], atol=1e-6)
         state = result.server_state
@@ -55,9 +55,9 @@ def test_two_rounds_compute_the_documented_steps():
 
 def test_the_bits_depend_on_neither_order_nor_blocks_nor_machine(monkeypatch):
     updates = random_updates(4)
-    first = combined(updates)
+    first = combined(updates, server_learning_rate=0.45)
     monkeypatch.setattr(accumulators, "BLOCK_BYTES", 400)
-    assert combined(updates, order=[2, 0, 3, 1]).digests() == first.digests()
+    assert combined(updates, order=[2, 0, 3, 1], server_learning_rate=0.45).digests() == first.digests()
     assert hashlib.sha256(first.model).hexdigest()[:16] == "ae2f5aa3f4a5bb79"
 
 
