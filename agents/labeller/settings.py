@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Any
 from urllib.parse import urlsplit
 
-from pydantic import BeforeValidator, Field, SecretStr
+from pydantic import BeforeValidator, Field, SecretStr, ValidationError, WrapValidator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from fedbus.agents.labeller.errors import ApiAddressError, ApiKeyMissingError, ApiKeyUnusableError
@@ -42,6 +43,14 @@ def _parameters(value: Any) -> Any:
     if reserved := [name for name in _RESERVED if name in value]:
         raise ValueError(f"{reserved[0]} cannot be set here")
     return value
+
+
+def _probability(value: object, validate: Callable[[object], float]) -> float:
+    """Say how to write a probability, which people tend to give in percent."""
+    try:
+        return validate(value)
+    except ValidationError:
+        raise ValueError("it is not a number from 0 to below 1; write 0.4 for 40 %") from None
 
 
 class LabellerSettings(BaseSettings):
@@ -81,10 +90,8 @@ class LabellerSettings(BaseSettings):
         le=100,
         description="similarity, in percent, from which an answer counts as a misspelled class name",
     )
-    min_probability: float = Field(
+    min_probability: Annotated[float, Field(ge=0, lt=1), WrapValidator(_probability)] = Field(
         default=0.4,
-        ge=0,
-        lt=1,
         description="probability that an image classifier must give its best class; other images get no label",
     )
     openai_api_key: SecretStr | None = Field(

@@ -69,7 +69,7 @@ def _check_head(strategy: Whitened, manifest: ArtifactManifest) -> None:
             hint=f"pass --strategy-set classes={classes}",
         )
     raise SettingsConflictError(
-        f"the strategy {strategy.NAME} needs a model that trains only a linear head, with at most {MAX_FEATURES} "
-        f"inputs and at least as many classes; {manifest.name} is no such model",
+        f"the strategy {strategy.NAME} needs a model that trains only a linear head, with no more inputs than "
+        f"classes and at most {MAX_FEATURES}; {manifest.name} is no such model",
         hint="use --strategy anchored, which also forgets less than fedavg",
     )

@@ -14,6 +14,7 @@ from fedbus.agents.cli.run_display import longest_silence, run_display
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.tasks import background
 from fedbus.agents.schemas.events import DroppedImage, ModelEvaluated, RoundFailed, RunFinished
+from fedbus.agents.schemas.run_config import LabellingSpec
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored, new_event
 from tests.builders import RUN, START, config, labelled, run_started
@@ -159,6 +160,16 @@ def test_who_looks_on_sees_each_step(recorded_run: Recording) -> None:
     assert "round 1 planned: 4 tasks" in steps
     assert "round 1 closed: 3 updates accepted, 1 missing" in steps
     assert "round 1: new model of 3 updates; base model: accuracy 40.0% on own images" in steps
+
+
+def test_images_that_a_classifier_left_out_name_the_setting() -> None:
+    view, run = RunView(RUN), config(users=1).model_copy(update={"labelling": LabellingSpec(provider="model:a/b")})
+    unsure = labelled("u0").model_copy(
+        update={"labels": (None,), "dropped": (DroppedImage(index=0, reason="unknown"),)}
+    )
+    for at, data in enumerate((run_started(run), unsure), start=1):
+        view.fold(stored := Stored(at, START, new_event(data, source="test")))
+    assert log_line(stored, view).endswith("1 dropped (1 below the labeller's FEDBUS_LABELLER_MIN_PROBABILITY)")
 
 
 def test_more_time_for_a_round_is_worth_a_line() -> None:

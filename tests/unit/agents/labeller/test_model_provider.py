@@ -83,6 +83,13 @@ async def test_images_of_which_the_classifier_is_unsure_get_no_label(model: Path
     assert "FEDBUS_LABELLER_MIN_PROBABILITY=0" in raised.value.hint
 
 
+@pytest.mark.parametrize("text", ["40", "40%", "0,4", "1", "-1"])
+def test_a_mistyped_limit_gets_an_example(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FEDBUS_LABELLER_MIN_PROBABILITY", text)
+    with pytest.raises(ValueError, match=r"write 0\.4 for 40 %"):
+        LabellerSettings()
+
+
 async def test_the_most_probable_of_the_known_classes_is_chosen(
     model: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
