@@ -121,10 +121,11 @@ def _labels_of(config: RunConfig) -> object:
             return _digest_of_file(file, changed.st_mtime_ns, changed.st_size)
         case "openai":
             return LabellerSettings().request
-        case "model" if (folder := Path(config.labelling.model)).is_dir():
-            files = {path.name: path for path in sorted(folder.iterdir()) if path.is_file()}
-            changes = {name: path.stat() for name, path in files.items()}
-            return {name: _digest_of_file(files[name], at.st_mtime_ns, at.st_size) for name, at in changes.items()}
+        case "model":
+            folder = Path(config.labelling.model)
+            changes = {path: path.stat() for path in sorted(folder.glob("*")) if path.is_file()}
+            files = {path.name: _digest_of_file(path, at.st_mtime_ns, at.st_size) for path, at in changes.items()}
+            return {"files": files, "min_probability": LabellerSettings().min_probability}
     return None
 
 

@@ -208,6 +208,12 @@ def test_a_run_is_another_one_after_its_file_with_labels_has_changed(tmp_path: P
     assert len(found) == 2
 
 
+def test_a_run_is_another_one_with_another_limit_for_unsure_labels(monkeypatch: pytest.MonkeyPatch):
+    before = digests(planned(labelling={"provider": "model:some/classifier"}))
+    monkeypatch.setenv("FEDBUS_LABELLER_MIN_PROBABILITY", "0")
+    assert digests(planned(labelling={"provider": "model:some/classifier"})) != before
+
+
 def test_a_run_is_another_one_after_its_strategy_has_changed(monkeypatch: pytest.MonkeyPatch):
     def both() -> list[str]:
         return digests(planned(grid={"strategy": ["fedadam", "fedavg"]}))
