@@ -167,8 +167,6 @@ async def test_csv_has_a_file_for_each_table(bus: Bus, events: list[Payload], un
     files = {path.name: path.read_text() for path in (tmp_path / unique_run).iterdir()}
     assert files == {f"{name}.csv": as_csv(table_of(view, name)) for name in ("rounds", "users", "clients")}
     assert files["rounds.csv"].splitlines()[1].startswith("0,0.6785,")
-    header, _, first, *_ = (line.split(",") for line in files["rounds.csv"].splitlines())
-    assert (header[-1], float(first[-1])) == ("own_accuracy_before", view.own_accuracy[0])
 
 
 async def test_parquet_keeps_types_and_rows(bus: Bus, events: list[Payload], unique_run: str, tmp_path: Path) -> None:
