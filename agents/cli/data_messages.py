@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedbus.agents.cli.console import console
-from fedbus.agents.cli.progress_bar import progress_bar
+from fedbus.agents.cli.progress_bar import busy_with, progress_bar
 from fedbus.agents.run_control.data_preparation import Preparation, PreparedData, Progress
 from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.schemas.counting import number_of
@@ -153,9 +153,11 @@ def suggest_held_out(source: Path, out: Path, *, for_new_model: bool = False) ->
 
 
 @contextmanager
-def progress_of_steps() -> Iterator[Progress]:
-    """Show a progress bar for each step of a preparation, one after the other."""
+def progress_of_steps(*, at_first: str = "") -> Iterator[Progress]:
+    """Show a progress bar for each step of a preparation, one after the other, and ``at_first`` before them."""
     with ExitStack() as stack:
+        if at_first:
+            stack.enter_context(busy_with(at_first))
         bars: dict[str, Callable[[int, int | None], None]] = {}
 
         def show(label: str, done: int, total: int | None) -> None:

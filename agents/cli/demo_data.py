@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,7 +12,7 @@ import typer
 from fedbus.agents.cli.console import console, errors
 from fedbus.agents.cli.data_messages import HELD_OUT_SHARE, print_prepared, print_summary, progress_of_steps
 from fedbus.agents.cli.long_running import INTERRUPTED, until_interrupted
-from fedbus.agents.cli.progress_bar import progress_bar, stages
+from fedbus.agents.cli.progress_bar import stages
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
 from fedbus.agents.run_control.pretrained_artifacts import pretrained_artifacts
@@ -77,8 +78,10 @@ def label_held_out(users: Path, labelling: LabellingSpec) -> float:
 
     folder, settings = users.parent / HELD_OUT, LabellerSettings()
     total = len(load_dataset(folder, verify=False))
-    with progress_bar("labelling held_out", total) as show:
-        work = label_dataset(folder, labelling, settings, progress=lambda done, _: show(done), drop_unlabelled=True)
+    # An image classifier may have to be downloaded first.
+    with progress_of_steps(at_first="starting the labeller") as show:
+        progress = partial(show, f"labelling {HELD_OUT}")
+        work = label_dataset(folder, labelling, settings, progress=progress, drop_unlabelled=True)
         labelled = asyncio.run(until_interrupted(work))
     if labelled is None:
         errors.print("interrupted; all labels so far are kept. Type the same command to continue", soft_wrap=True)

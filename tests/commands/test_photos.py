@@ -42,6 +42,7 @@ async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell:
     said = await shell.run(*command, **cache)
     assert "continuing this run" in said
     assert "building vit" not in said
+    assert "starting the labeller" in said
     assert "writing recording.jsonl.gz" in said
     assert "labelled 12 images of 3 users, 0 dropped" in said
     out = shell.folder / "shown"
