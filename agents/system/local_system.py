@@ -13,6 +13,7 @@ from collections import ChainMap
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from fedbus.agents.runtime.connection import GATEWAY_FILE, InstanceInfo
 from fedbus.agents.runtime.settings import MetricsSettings, check_environment
@@ -122,9 +123,10 @@ def gateway_environment(store: Path, host: str, port: int) -> dict[str, str]:
         PortTakenError: another process listens on the port.
         HostUnusableError: ``host`` is not an address of this machine, and ``port`` is not 0.
     """
-    (store / GATEWAY_FILE).unlink(missing_ok=True)
     if port:
         check_port_free(host, port, hint="choose another port with --port, or --port 0 for a free one")
+    port = port or _previous_port(store, host)
+    (store / GATEWAY_FILE).unlink(missing_ok=True)
     return {
         "FEDBUS_GATEWAY_HOST": host,
         "FEDBUS_GATEWAY_PORT": str(port),
@@ -132,6 +134,19 @@ def gateway_environment(store: Path, host: str, port: int) -> dict[str, str]:
         "FEDBUS_GATEWAY_SPOOL_DIR": str((store / "spool").absolute()),
         "FEDBUS_GATEWAY_DATA_DIR": str((store / "data").absolute()),
     }
+
+
+def _previous_port(store: Path, host: str) -> int:
+    """Return the port of the store's previous gateway if it is free, else 0.
+
+    A browser keeps its stored results for each port, so it would lose them with another one.
+    """
+    try:
+        port = urlsplit((store / GATEWAY_FILE).read_text().strip()).port or 0
+        check_port_free(host, port, hint="")
+    except (OSError, ValueError, FedbusError):
+        return 0
+    return port
 
 
 def role_of(name: str) -> str:
@@ -234,7 +249,7 @@ async def running_system(
         store: folder for everything that must survive a restart.
         logs: folder for the logs of the processes.
         nats_port: port of the broker; 0 picks a free port.
-        gateway_port: port of the gateway; 0 picks a free port.
+        gateway_port: port of the gateway; 0 picks a free port, if possible the one of the previous start.
         host: address on which the gateway listens.
         agreed: connection data of an earlier start, whose broker passwords and client token are used again. Without it,
             new ones are generated. The variable ``FEDBUS_GATEWAY_JOIN_TOKEN`` overrides the token.

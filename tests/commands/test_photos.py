@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 from pathlib import Path
 
@@ -13,6 +14,8 @@ import fedbus
 from fedbus.agents.cli.run_source import RECORDING
 from tests.commands.conftest import Shell
 from tests.unit.agents.labeller.test_model_provider import saved
+
+DASHBOARD = r"dashboard: (http://[^/]+)/"
 
 
 @pytest.fixture
@@ -41,6 +44,8 @@ async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell:
     assert "Type the same command to continue" in interrupted.said
     said = await shell.run(*command, **cache)
     assert "continuing this run" in said
+    # A browser finds its stored results only at the same address.
+    assert re.findall(DASHBOARD, said) == re.findall(DASHBOARD, interrupted.said) != []
     assert "building vit" not in said
     assert "starting the labeller" in said
     assert "writing recording.jsonl.gz" in said
