@@ -430,6 +430,26 @@ def own_figures() -> dict[str, Any]:
     return case.json("a run measured on the users' own examples")
 
 
+def interrupted() -> Case:
+    """Stand still for an hour in a first round that takes 20 s a user. In the second round, a user takes 1 s."""
+    case = Case(RunView(RUN))
+    case.add(run_started(config(rounds=10, users=4)))
+    for number, gaps in enumerate([(20, 3620, 20, 20), (1,)], start=1):
+        case.add(RoundStarted(run=RUN, round=number))
+        case.add(planned(4, 4, round=number, deadline_s=7200.0))
+        for index in range(4):
+            case.add(assigned(f"u{index}", round=number))
+        for index, gap in enumerate(gaps):
+            data = update(f"u{index}", round=number)
+            metrics = data.metrics.model_copy(update={"predict_s": 0.0, "train_s": float(gaps[0])})
+            case.put(case.stream.add(data.model_copy(update={"metrics": metrics}), after_s=gap))
+            case.look()
+        if number == 1:
+            case.add(closed(case.view.sequence, accepted=4))
+            case.add(published(1))
+    return case
+
+
 def quantities() -> dict[str, Any]:
     """Evaluate a model that estimates a quantity."""
     case = Case(RunView(RUN))
@@ -454,7 +474,7 @@ def engine_cases() -> list[dict[str, str]]:
 def view_cases() -> list[dict[str, Any]]:
     """Return all cases."""
     cases = [whole_run(), twice(), rejections(), between(), ahead(), failed(), out_of_range(), recorded()]
-    cases += [worsening(), halves(), own_figures(), quantities()]
+    cases += [worsening(), halves(), own_figures(), quantities(), interrupted().json("an interrupted run")]
     cases += [broken(model_first=False), broken(model_first=True)]
     cases += [asynchronous(0, buffer=2), asynchronous(1, period_s=4, max_staleness=1), asynchronous(2, buffer=1)]
     return [*cases, *(storm(seed, 100).json(f"a storm, {seed}") for seed in range(4))]

@@ -71,6 +71,7 @@ def round_json(view: RoundView, *, tasks: bool = True) -> Json:
         "refused": view.refused,
         "rejections": view.rejections,
         "counted_at": _time(view.counted_at),
+        "paused_s": view.paused_s,
         "mismatched_images": view.mismatched_images,
         "trained_images": view.trained_images,
         "compared_images": view.compared_images,

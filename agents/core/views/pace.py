@@ -26,24 +26,25 @@ class TimeLeft(NamedTuple):
 def time_left(view: RunView, now: datetime) -> TimeLeft:
     """Return the expected time that the newest round and the run still take.
 
-    The first updates give the pace of a round. Later rounds are expected to take as long as the latest finished one,
-    because the first is often much slower.
+    The first updates give the pace of a round. Later rounds are expected to take as long as the latest finished one, or
+    as the open one if that is faster, because the first is often much slower. Pauses do not count.
     """
     # A round can be requested while the one before it is open, so the newest planned one counts.
     newest_first = [round_ for _, round_ in sorted(view.rounds.items(), reverse=True) if round_.planned_at is not None]
     if view.finished is not None or not newest_first:
         return TimeLeft(None, None)
     newest = newest_first[0]
-    usual = next((round_.seconds for round_ in newest_first if round_.seconds is not None), None)
+    usual = next((each.seconds - each.paused_s for each in newest_first if each.seconds is not None), None)
     in_round = _round_left(newest, now, sum(client.progress is not None for client in view.clients.values()))
     if usual is None:
         return TimeLeft(in_round, in_round if newest.number == view.rounds_planned else None)
+    begun = (seconds_between(newest.started_at, now) or 0.0) - newest.paused_s
     if newest.seconds is not None:
         rest = 0.0
     elif in_round is not None:
-        rest = in_round
+        rest, usual = in_round, min(usual, begun + in_round)
     else:
-        rest = max(0.0, usual - (seconds_between(newest.started_at, now) or 0.0))
+        rest = max(0.0, usual - begun)
     return TimeLeft(in_round, rest + usual * (view.rounds_planned - newest.number))
 
 
@@ -58,6 +59,7 @@ def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
         return None
     if missing <= 0:
         return 0.0
+    elapsed -= round_.paused_s
     # The clients work at the same time. When the first of them is done, the others usually are almost done.
     at_this_pace = missing * (elapsed - waited) / max(done, clients) - waited
     # If the next update is late, that value falls and this one rises. It assumes that all missing updates come now.

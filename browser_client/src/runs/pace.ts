@@ -11,7 +11,8 @@ export interface TimeLeft {
 
 /**
  * Return the expected time that the newest round and the run still take. The first updates give the pace of a round.
- * Later rounds are expected to take as long as the latest finished one, because the first is often much slower.
+ * Later rounds are expected to take as long as the latest finished one, or as the open one if that is faster, because
+ * the first is often much slower. Pauses do not count.
  */
 export function timeLeft(view: RunView, now: number): TimeLeft {
   // A round can be requested while the one before it is open, so the newest planned one counts.
@@ -19,11 +20,12 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   const rounds = planned.sort((a, b) => b.round - a.round);
   const [newest] = rounds;
   if (view.finished_at !== null || newest === undefined) return { round: null, run: null };
-  const usual = rounds.map(roundSeconds).find((seconds) => seconds !== null) ?? null;
+  const finished = rounds.find((round) => roundSeconds(round) !== null);
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
   const inRound = roundLeft(newest, now, clients);
-  if (usual === null) return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
-  const begun = secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0;
+  if (finished === undefined) return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
+  const begun = (secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0) - newest.paused_s;
+  const usual = Math.min(roundSeconds(finished)! - finished.paused_s, begun + (inRound ?? Infinity));
   const rest = roundSeconds(newest) !== null ? 0 : (inRound ?? Math.max(0, usual - begun));
   return { round: inRound, run: rest + usual * (view.rounds_planned - newest.round) };
 }
@@ -37,7 +39,7 @@ function roundLeft(round: RoundView, now: number, clients: number): number | nul
   const missing = round.quorum - done;
   if (phaseOf(round) !== 'open' || done === 0 || round.counted_at === null) return null;
   if (missing <= 0) return 0;
-  const elapsed = (now - Date.parse(round.planned_at!)) / 1_000;
+  const elapsed = (now - Date.parse(round.planned_at!)) / 1_000 - round.paused_s;
   const waited = (now - Date.parse(round.counted_at)) / 1_000;
   // The clients work at the same time. When the first of them is done, the others usually are almost done.
   const atThisPace = (missing * (elapsed - waited)) / Math.max(done, clients) - waited;

@@ -5,6 +5,9 @@
 import { NO_FAULT } from '../schemas/protocol';
 import type { DataOf, Halves, Progress, RoundEvent, Score } from './event_data';
 
+/** Seconds without work on a round from which they count as a pause. Shorter ones are transfers and other overhead. */
+const SHORTEST_PAUSE_S = 60;
+
 /**
  * The states of a task. `working` means that a client has reported progress. In the state `stale`, the update arrived
  * after the round had ended, or was trained from another model.
@@ -64,6 +67,8 @@ export interface RoundView {
   rejections: number;
   /** Time of the latest update that counted when it arrived. */
   counted_at: string | null;
+  /** Seconds before that update in which no client worked, for example after an interruption. */
+  paused_s: number;
   mismatched_images: number;
   trained_images: number;
   /** Labelled examples that clients predicted with the round's base model, without those of hostile users. */
@@ -113,6 +118,7 @@ export function newRoundView(round: number, leavesLate = false, hostile: Readonl
     refused: 0,
     rejections: 0,
     counted_at: null,
+    paused_s: 0,
     mismatched_images: 0,
     trained_images: 0,
     compared_images: 0,
@@ -283,6 +289,8 @@ function applySubmitted(
   const isComparable = metrics.own_examples !== true && staleness === 0 && !view.hostile.has(user);
   view.compared.set(user, isComparable ? metrics.examples : 0);
   if (code === null) {
+    const idle = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000 - predict_s - train_s;
+    if (idle >= SHORTEST_PAUSE_S) view.paused_s += idle;
     view.counted_at = time;
     move(view, task, 'submitted');
   } else reject(view, task, code, reason, time);

@@ -22,7 +22,7 @@ from fedbus.agents.schemas.results import Score
 from fedbus.bus.recording.files import Recording
 from tests.builders import ANY_REF, RUN, START
 from tests.unit.agents.analysis.report.runs import a_run
-from tests.vectors.run_views import Case, begun, plan_round, rejection, update
+from tests.vectors.run_views import Case, begun, interrupted, plan_round, rejection, update
 
 SIZES = [(60, 15), (60, 24), (80, 24), (100, 40), (116, 30), (240, 100)]
 LATEST = [f"00:00:{at:02}  round 1: {'something with a long story ' * 9}" for at in range(50)]
@@ -104,6 +104,13 @@ def test_later_rounds_are_expected_to_take_as_long_as_the_latest_one() -> None:
     (took,) = [round_.seconds for round_ in case.view.rounds.values()]
     assert took is not None
     assert time_left(case.view, stream.events[-1].time) == (None, took * (rounds - 1))
+
+
+def test_neither_a_pause_nor_a_slow_first_round_lengthens_the_expected_time() -> None:
+    before, after, *_, in_round_2 = (seen["left"] for seen in interrupted().views)
+    assert (before["round"], after["round"]) == pytest.approx((60, 40), abs=2)
+    # The nine other rounds together take less time than the first one.
+    assert in_round_2["run"] < 80
 
 
 def test_the_last_picture_is_calm_and_has_each_model(recorded_run: Recording) -> None:
