@@ -132,7 +132,7 @@ def demo(
     if is_given(context, "data") and not data.exists():
         raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
     parse_labeller(labeller)
-    # Two browsers do not share the results of frozen layers, so a single one uses all cores.
+    # Each tab would hold a copy of a pretrained model, so a single one uses all cores.
     mix = given_clients(clients) if clients else default_clients(browsers=1 if model else 2)
     if model and mix == ClientMix(browser=1):
         threads = threads or available_cores()
@@ -198,7 +198,7 @@ def demo(
 
 
 def default_clients(browsers: int = 2) -> ClientMix:
-    """Return headless browsers. Without Chromium or the dashboard, print why and return two native clients."""
+    """Return browser clients. Without Chromium or the dashboard, print why and return two native clients."""
     try:
         find_chromium()
         check_page()

@@ -56,8 +56,8 @@ def expected_first_round(
     things = noun_for_examples(config.kind)
     copies = f", and for {steps.augmentations} copies of those that it predicts wrong" if steps.augmentations else ""
     later = "later rounds find the results"
-    if mix.browser > 1 or (mix.browser and mix.native):
-        later = "later rounds repeat much of this, because a browser shares its results with no other client"
+    if mix.browser and mix.native:
+        later = "later rounds repeat much of this, because browser and native clients share no results"
     return (
         f"the first round takes {about(seconds)}, because a core needs {each_s:.1f} s for each of {count:.0f} "
         f"{things}{copies}; {later}"

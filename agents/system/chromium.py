@@ -1,10 +1,11 @@
-"""Find Chromium, and build the command of a headless browser client that trains without user input."""
+"""Find Chromium, and build the command of a headless browser whose tabs train without user input."""
 
 from __future__ import annotations
 
-import html
+import json
 import os
 import shutil
+from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlencode, urlsplit
 
@@ -19,6 +20,8 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_private
 
 START_PAGE = "start.html"
+MOST_TABS = 16
+"""Clients in one browser. Its tabs share their stored results, but also six HTTP connections to the gateway."""
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 FLAGS = (
     "--headless=new",
@@ -28,6 +31,8 @@ FLAGS = (
     "--disable-sync",
     "--disable-background-timer-throttling",
     "--disable-renderer-backgrounding",
+    "--disable-backgrounding-occluded-windows",
+    "--disable-popup-blocking",
     "--disable-extensions",
     "--no-first-run",
     "--no-default-browser-check",
@@ -122,30 +127,39 @@ def check_page() -> str:
     return str(page)
 
 
-def browser_client(
-    name: str, gateway: str, token: str, *, profile: Path, log_path: Path, threads: int | None = None, engine: str = ""
+def browser_clients(
+    names: Sequence[str],
+    gateway: str,
+    token: str,
+    *,
+    profile: Path,
+    log_path: Path,
+    threads: int | None = None,
+    engine: str = "",
 ) -> Command:
-    """Return the command of a headless browser that opens the gateway's page and trains at once.
+    """Return the command of a headless browser that opens the gateway's page once for each client, and trains at once.
 
     The browser first opens a file that only this account can read, and that redirects to the gateway. The gateway's URL
     contains the token, so it must not be on the command line, which every account of the machine can read.
 
     Args:
+        names: names of the clients. The command is named after the first.
         gateway: URL of the gateway.
         token: token that lets the browser join.
         profile: folder for the browser's files. It is created again at every start, with only the gateway page's
             databases. So a browser that has crashed need not run a model's frozen layers again.
-        threads: number of threads that train. By default, the page measures which number is fastest.
+        threads: number of threads that train in each tab. By default, the page measures which number is fastest.
         engine: name of the training engine. By default, the page chooses one.
 
     Raises:
         ChromiumMissingError, ChromiumUnusableError: see ``find_chromium``.
     """
     # The page treats ``unseen`` as an alias of ``headless``, and then loads no dashboard.
-    parameters = {"client": name, "autostart": "1", "unseen": "1", "threads": threads, "engine": engine}
-    query = urlencode({key: value for key, value in parameters.items() if value})
+    parameters = {"autostart": "1", "unseen": "1", "threads": threads, "engine": engine}
+    given = {key: value for key, value in parameters.items() if value}
+    pages = [f"{gateway}/?{urlencode({'client': name} | given)}#token={token}" for name in names]
     return Command(
-        name=name,
+        name=names[0],
         env=browser_environment(profile),
         argv=(
             str(find_chromium()),
@@ -157,7 +171,7 @@ def browser_client(
             (profile / START_PAGE).as_uri(),
         ),
         log_path=log_path,
-        prepare=lambda: _create_profile(profile, gateway, f"?{query}#token={token}"),
+        prepare=lambda: _create_profile(profile, gateway, pages),
         is_client=True,
     )
 
@@ -179,8 +193,8 @@ def _sandbox_flags() -> tuple[str, ...]:
     return ("--no-sandbox",) if os.geteuid() == 0 else ()
 
 
-def _create_profile(profile: Path, gateway: str, address: str) -> None:
-    """Create a profile with a start page that redirects to ``address`` of the gateway.
+def _create_profile(profile: Path, gateway: str, pages: Sequence[str]) -> None:
+    """Create a profile with a start page that opens these pages of the gateway.
 
     Of an earlier profile, only the databases of the gateway's page remain.
     """
@@ -196,5 +210,7 @@ def _create_profile(profile: Path, gateway: str, address: str) -> None:
     for folder in (earlier / "Default" / "IndexedDB").glob(f"{url.scheme}_{url.hostname}_{url.port or 0}.indexeddb.*"):
         folder.rename(databases / folder.name)
     shutil.rmtree(earlier, ignore_errors=True)
-    page = f'<!doctype html><meta http-equiv="refresh" content="0; url={html.escape(f"{gateway}/{address}")}">'
-    write_private(profile / START_PAGE, page)
+    # Headless Chromium takes only one address. Further tabs get windows of their own, so that none is in the background.
+    addresses = json.dumps(pages).replace("<", "\\u003c")
+    script = f"const [first, ...others] = {addresses}; for (const page of others) open(page, '', 'noopener,popup');"
+    write_private(profile / START_PAGE, f"<!doctype html><script>{script} location.replace(first);</script>")

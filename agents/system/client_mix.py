@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from fedbus.bus.errors import FedbusError
 
 MAX_CLIENTS = 256
-"""Maximum number of clients that one option can start. Each is a process on this machine, or several for a browser, so
-more would only slow each other down."""
+"""Maximum number of clients that one option can start. Each is a process on this machine, so more would only slow each
+other down."""
 
 
 class ClientMixError(FedbusError):

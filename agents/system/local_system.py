@@ -19,7 +19,7 @@ from fedbus.agents.runtime.connection import GATEWAY_FILE, InstanceInfo
 from fedbus.agents.runtime.settings import MetricsSettings, check_environment
 from fedbus.agents.runtime.tasks import background
 from fedbus.agents.system import AGENTS
-from fedbus.agents.system.chromium import browser_client
+from fedbus.agents.system.chromium import MOST_TABS, browser_clients
 from fedbus.agents.system.client_mix import ClientMix
 from fedbus.agents.system.launcher import launcher
 from fedbus.agents.system.processes import Command, Supervisor, supervisor
@@ -104,7 +104,7 @@ class System:
         """Start clients that train for the gateway until the system stops.
 
         Args:
-            mix: how many headless browsers and native clients to start.
+            mix: how many browser and native clients to start.
             threads: threads per client; see ``client_commands``.
             needed: stop the system when all clients have failed. Otherwise it keeps serving other clients.
         """
@@ -172,6 +172,8 @@ def client_commands(
 ) -> list[Command]:
     """Return the commands of the clients of ``mix``, named ``browser-1``, ``native-1`` and so on.
 
+    Browser clients are tabs of one browser, so that each finds what the others have computed with frozen layers.
+
     Args:
         mix: how many browser and native clients to start.
         connection: how to reach the gateway.
@@ -188,16 +190,15 @@ def client_commands(
     """
     commands = []
     is_single = mix.browser + mix.native == 1
-    for index in range(1, mix.browser + 1):
-        name = f"{prefix}browser-{index}"
-        profile = (store / "browsers" / name).absolute()
+    tabs = [f"{prefix}browser-{index}" for index in range(1, mix.browser + 1)]
+    for names in (tabs[at : at + MOST_TABS] for at in range(0, len(tabs), MOST_TABS)):
         commands.append(
-            browser_client(
-                name,
+            browser_clients(
+                names,
                 connection.gateway_url,
                 connection.join_token,
-                profile=profile,
-                log_path=logs / f"{name}.log",
+                profile=(store / "browsers" / names[0]).absolute(),
+                log_path=logs / f"{names[0]}.log",
                 threads=threads or (None if is_single else 1),
                 engine=engine,
             )

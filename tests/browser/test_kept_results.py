@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, async_playwright
 
-from fedbus.agents.system.chromium import START_PAGE, browser_client, find_chromium
+from fedbus.agents.system.chromium import START_PAGE, browser_clients, find_chromium
 from fedbus.artifacts.base_model import load_base
 from fedbus.artifacts.build import build_artifacts
 from fedbus.artifacts.manifest import STEP
@@ -121,7 +121,7 @@ async def test_results_survive_a_restart_of_the_browser_that_a_command_starts(si
     profile = tmp_path / "browser-1"
     found = []
     for put in ({"a": [0.5]}, {}):
-        command = browser_client("browser-1", site.url, "token", profile=profile, log_path=tmp_path / "log")
+        command = browser_clients(["browser-1"], site.url, "token", profile=profile, log_path=tmp_path / "log")
         assert command.prepare is not None
         command.prepare()
         left = [file.relative_to(profile).parts[:2] for file in profile.rglob("*") if file.is_file()]
