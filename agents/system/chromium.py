@@ -210,7 +210,7 @@ def _create_profile(profile: Path, gateway: str, pages: Sequence[str]) -> None:
     for folder in (earlier / "Default" / "IndexedDB").glob(f"{url.scheme}_{url.hostname}_{url.port or 0}.indexeddb.*"):
         folder.rename(databases / folder.name)
     shutil.rmtree(earlier, ignore_errors=True)
-    # Headless Chromium takes only one address. Further tabs get windows of their own, so that none is in the background.
+    # Headless Chromium takes only one address. Further tabs get their own windows, so that none is in the background.
     addresses = json.dumps(pages).replace("<", "\\u003c")
     script = f"const [first, ...others] = {addresses}; for (const page of others) open(page, '', 'noopener,popup');"
     write_private(profile / START_PAGE, f"<!doctype html><script>{script} location.replace(first);</script>")
