@@ -33,6 +33,7 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.run_control.run_lookup import CONNECT_S
 from fedbus.agents.run_control.run_setup import RunSources, read_sources, start_run
+from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.cores import available_cores
 from fedbus.agents.runtime.tasks import background
 from fedbus.agents.schemas.events import RoundStarted, RunStarted
@@ -232,7 +233,9 @@ async def _demo(
 ) -> str:
     """Run the demo and return the run's final status."""
     console.print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
-    async with running_system(out / STATE, out / "logs", gateway_port=port) as system:
+    # With the same tokens, a tab that stayed open during an interruption continues.
+    agreed = shared_connection(out / STATE)
+    async with running_system(out / STATE, out / "logs", gateway_port=port, agreed=agreed) as system:
         console.print(f"clients {mix}; dashboard: {system.connection.page(f'runs/{run}')}", soft_wrap=True)
         system.start_clients(mix, threads=threads)
         started_clients = StartedClients(mix, out / "logs", none_started=NO_CLIENT)

@@ -15,7 +15,7 @@ from fedbus.agents.cli.run_source import RECORDING
 from tests.commands.conftest import Shell
 from tests.unit.agents.labeller.test_model_provider import saved
 
-DASHBOARD = r"dashboard: (http://[^/]+)/"
+DASHBOARD = r"dashboard: (http://\S+token=\w+)"
 
 
 @pytest.fixture
@@ -44,7 +44,7 @@ async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell:
     assert "Type the same command to continue" in interrupted.said
     said = await shell.run(*command, **cache)
     assert "continuing this run" in said
-    # A browser finds its stored results only at the same address.
+    # A browser finds its stored results only at the same port, and an open tab needs the same token.
     assert re.findall(DASHBOARD, said) == re.findall(DASHBOARD, interrupted.said) != []
     assert "building vit" not in said
     assert "starting the labeller" in said
