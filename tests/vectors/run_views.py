@@ -78,11 +78,11 @@ class Case:
         self.view.note(progress)
         self.entries.append({"progress": progress.model_dump(mode="json")})
 
-    def look(self) -> None:
-        """Record the view after the entries so far."""
+    def look(self, *, after_s: float = 2.0) -> None:
+        """Record the view after the entries so far, and the time that is left ``after_s`` seconds later."""
         entry = {"after": len(self.entries), "view": run_json(self.view)}
         if self.view.last_at is not None:
-            now = self.view.last_at + timedelta(seconds=2)
+            now = self.view.last_at + timedelta(seconds=after_s)
             entry["left"] = {"now": now.timestamp(), **time_left(self.view, now)._asdict()}
         self.views.append(entry)
 
@@ -443,7 +443,7 @@ def interrupted() -> Case:
             data = update(f"u{index}", round=number)
             metrics = data.metrics.model_copy(update={"predict_s": 0.0, "train_s": float(gaps[0])})
             case.put(case.stream.add(data.model_copy(update={"metrics": metrics}), after_s=gap))
-            case.look()
+            case.look(after_s=3600 if (number, index) == (1, 2) else 2)
         if number == 1:
             case.add(closed(case.view.sequence, accepted=4))
             case.add(published(1))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from fedbus.agents.core.views.round import RoundView, seconds_between
+from fedbus.agents.core.views.round import SHORTEST_PAUSE_S, RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
 
 
@@ -49,7 +49,7 @@ def time_left(view: RunView, now: datetime) -> TimeLeft:
 
 
 def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
-    """Return the expected seconds until an open round has its quorum, or None before its first update.
+    """Return the expected seconds until an open round has its quorum. Return None before any update, and in a pause.
 
     ``clients`` is the number of clients that have worked in the round.
     """
@@ -61,7 +61,10 @@ def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
         return 0.0
     elapsed -= round_.paused_s
     # The clients work at the same time. When the first of them is done, the others usually are almost done.
-    at_this_pace = missing * (elapsed - waited) / max(done, clients) - waited
+    between_updates = (elapsed - waited) / max(done, clients)
+    if waited > SHORTEST_PAUSE_S + 2 * between_updates * max(1, clients):
+        return None
+    at_this_pace = missing * between_updates - waited
     # If the next update is late, that value falls and this one rises. It assumes that all missing updates come now.
     return max(at_this_pace, missing * elapsed / (done + missing))
 

@@ -1,6 +1,6 @@
 /** Estimate how long a run still takes, from its pace so far. Mirrors agents/core/views/pace.py. */
 import { roundSeconds, secondsBetween } from './round_explanation';
-import { countedUpdates, phaseOf, type RoundView } from './round_view';
+import { countedUpdates, phaseOf, type RoundView, SHORTEST_PAUSE_S } from './round_view';
 import type { RunView } from './run_view';
 
 /** The expected seconds to the end of the newest planned round and to the last model of the run. Null means unknown. */
@@ -31,8 +31,8 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
 }
 
 /**
- * Return the expected seconds until an open round has its quorum, or null before its first update. `clients` is the
- * number of clients that have worked in the round.
+ * Return the expected seconds until an open round has its quorum, or null before any update and in a pause.
+ * `clients` is the number of clients that have worked in the round.
  */
 function roundLeft(round: RoundView, now: number, clients: number): number | null {
   const done = countedUpdates(round);
@@ -42,7 +42,9 @@ function roundLeft(round: RoundView, now: number, clients: number): number | nul
   const elapsed = (now - Date.parse(round.planned_at!)) / 1_000 - round.paused_s;
   const waited = (now - Date.parse(round.counted_at)) / 1_000;
   // The clients work at the same time. When the first of them is done, the others usually are almost done.
-  const atThisPace = (missing * (elapsed - waited)) / Math.max(done, clients) - waited;
+  const betweenUpdates = (elapsed - waited) / Math.max(done, clients);
+  if (waited > SHORTEST_PAUSE_S + 2 * betweenUpdates * Math.max(1, clients)) return null;
+  const atThisPace = missing * betweenUpdates - waited;
   // If the next update is late, that value falls and this one rises. It assumes that all missing updates come now.
   return Math.max(atThisPace, (missing * elapsed) / (done + missing));
 }

@@ -6,7 +6,7 @@ import { NO_FAULT } from '../schemas/protocol';
 import type { DataOf, Halves, Progress, RoundEvent, Score } from './event_data';
 
 /** Seconds without work on a round from which they count as a pause. Shorter ones are transfers and other overhead. */
-const SHORTEST_PAUSE_S = 60;
+export const SHORTEST_PAUSE_S = 60;
 
 /**
  * The states of a task. `working` means that a client has reported progress. In the state `stale`, the update arrived

@@ -107,8 +107,9 @@ def test_later_rounds_are_expected_to_take_as_long_as_the_latest_one() -> None:
 
 
 def test_neither_a_pause_nor_a_slow_first_round_lengthens_the_expected_time() -> None:
-    before, after, *_, in_round_2 = (seen["left"] for seen in interrupted().views)
+    before, after, in_a_pause, _, in_round_2 = (seen["left"] for seen in interrupted().views)
     assert (before["round"], after["round"]) == pytest.approx((60, 40), abs=2)
+    assert in_a_pause["round"] is None
     # The nine other rounds together take less time than the first one.
     assert in_round_2["run"] < 80
 
