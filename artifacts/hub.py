@@ -21,7 +21,7 @@ from transformers.utils.logging import get_verbosity, set_verbosity, set_verbosi
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.progress import Progress, Stage, repeating
 
-_HINT = "name a folder written by save_pretrained, or a model on the hub that this machine can reach"
+_HINT = "check the spelling; name a folder written by save_pretrained, or a model on a hub that this machine can reach"
 _TIMM = "timm"
 # Seconds to wait for the hub's answer.
 _TIMEOUT_S = 10

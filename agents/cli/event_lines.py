@@ -119,7 +119,7 @@ def _labelled(view: RunView) -> str | None:
     labelled, users = number_of(labels.labelled_images, things_in(view)), number_of(view.users, "users")
     reasons = ", ".join(f"{count} {reason.replace('_', ' ')}" for reason, count in labels.dropped.most_common())
     if view.started is not None and view.started.config.labelling.provider == "model":
-        reasons = reasons.replace("unknown", "below the labeller's FEDBUS_LABELLER_MIN_PROBABILITY")
+        reasons = reasons.replace("unknown", "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY")
     return f"labelled {labelled} of {users}, {labels.dropped.total()} dropped" + (f" ({reasons})" if reasons else "")
 
 

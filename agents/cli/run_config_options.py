@@ -198,7 +198,8 @@ def parse_labeller(labeller: str, model: str = LABEL_MODEL, noise: float | None 
         typer.BadParameter: there is no such labeller.
     """
     if labeller not in LABELLERS and not labeller.startswith("model:"):
-        raise typer.BadParameter(f"--labeller is truth, model:NAME, recorded or openai, not {labeller!r}")
+        meant = f"; did you mean model:{labeller}?" if "/" in labeller and ":" not in labeller else ""
+        raise typer.BadParameter(f"--labeller is truth, model:NAME, recorded or openai, not {labeller!r}{meant}")
     try:
         spec = LabellingSpec.model_validate(_given(provider=labeller, model=model, error_rate=noise))
     except ValidationError as error:

@@ -201,7 +201,7 @@ function Examples(props: { run: OpenRun; assignment: Entry; update: Submitted | 
   return (
     <Card title="Examples" id="examples">
       <p class="lead">
-        Each example shows its label and the model's prediction. Clients train on{' '}
+        Each example shows its label, and below it the model's prediction. Clients train on{' '}
         {spec.select === 'all' ? 'all labelled examples' : 'the misclassified examples'}
         {hasCopies &&
           ` and on ${spec.augmentations} augmented copies of each. Select “trained ×${1 + spec.augmentations}” to see them`}

@@ -27,7 +27,7 @@ function Refused({ code, problem }: { code: string; problem: string }): JSX.Elem
   return (
     <form class="banner" data-kind="problem" id="refused-token" onSubmit={submit}>
       <p role="alert">
-        <b>The gateway denied access:</b> {problem} <code>{code}</code>
+        <b>The gateway denied access:</b> {problem} (<code>{code}</code>)
       </p>
       <p>
         Open the address that <code>fedbus dashboard</code> prints, or enter a token:

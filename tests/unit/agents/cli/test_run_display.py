@@ -169,7 +169,7 @@ def test_images_that_a_classifier_left_out_name_the_setting() -> None:
     )
     for at, data in enumerate((run_started(run), unsure), start=1):
         view.fold(stored := Stored(at, START, new_event(data, source="test")))
-    assert log_line(stored, view).endswith("1 dropped (1 below the labeller's FEDBUS_LABELLER_MIN_PROBABILITY)")
+    assert log_line(stored, view).endswith("(1 that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY)")
 
 
 def test_more_time_for_a_round_is_worth_a_line() -> None:
