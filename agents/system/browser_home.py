@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import atexit
+import contextlib
+import functools
 import os
 from pathlib import Path
+
+from fedbus.bus.process.folders import temporary_folder
 
 _SOCKET = "org.chromium.Chromium.XXXXXX/SingletonSocket"
 """Path below ``TMPDIR`` of Chromium's socket. The socket's folder remains when Chromium is stopped."""
@@ -15,11 +20,20 @@ def browser_environment(profile: Path) -> dict[str, str]:
     """Return environment variables that make Chromium write crash reports, caches and temporary files to ``profile``.
 
     With ``--user-data-dir`` alone, Chromium writes crash reports and caches into the home folder. Its temporary files
-    include a socket, whose path has a maximum length. If the path would be too long, the temporary files are in the
-    parent folder of ``profile``. If it is too long there as well, Chromium uses the temporary folder of this process.
+    include a socket, whose path has a maximum length. If the path would be too long, the temporary files are in a
+    folder that this process deletes when it ends. If it is too long there as well, Chromium uses ``TMPDIR`` as it is.
     """
     folders = {"XDG_CONFIG_HOME": str(profile / "config"), "XDG_CACHE_HOME": str(profile / "cache")}
-    for folder in (profile, profile.parent):
-        if len(os.fsencode(folder / _SOCKET)) <= _SOCKET_PATH_BYTES:
-            return folders | {"TMPDIR": str(folder)}
-    return folders
+    folder = profile if _holds_socket(profile) else _folder_of_this_process()
+    return folders | {"TMPDIR": str(folder)} if _holds_socket(folder) else folders
+
+
+def _holds_socket(folder: Path) -> bool:
+    return len(os.fsencode(folder / _SOCKET)) <= _SOCKET_PATH_BYTES
+
+
+@functools.cache
+def _folder_of_this_process() -> Path:
+    stack = contextlib.ExitStack()
+    atexit.register(stack.close)
+    return stack.enter_context(temporary_folder("tabs"))
