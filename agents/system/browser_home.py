@@ -19,9 +19,9 @@ _SOCKET_PATH_BYTES = 107
 def browser_environment(profile: Path) -> dict[str, str]:
     """Return environment variables that make Chromium write crash reports, caches and temporary files to ``profile``.
 
-    With ``--user-data-dir`` alone, Chromium writes crash reports and caches into the home folder. Its temporary files
-    include a socket, whose path has a maximum length. If the path would be too long, the temporary files are in a
-    folder that this process deletes when it ends. If it is too long there as well, Chromium uses ``TMPDIR`` as it is.
+    With ``--user-data-dir`` alone, Chromium writes crash reports and caches into the home folder. Chromium also
+    creates a socket in ``TMPDIR``, and Linux limits the length of its path. So a profile with a long path gets a
+    shorter ``TMPDIR``, which this process deletes when it ends. If even that is too long, ``TMPDIR`` stays unchanged.
     """
     folders = {"XDG_CONFIG_HOME": str(profile / "config"), "XDG_CACHE_HOME": str(profile / "cache")}
     folder = profile if _holds_socket(profile) else _folder_of_this_process()
