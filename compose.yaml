@@ -81,12 +81,12 @@ services:
     security_opt: ["no-new-privileges:true"]
     volumes: ["nats:/data"]
 
-  # Streams are the operator's to make, which every command of the operator does.
+  # Creates the streams, or updates them after an upgrade. Only the operator's login may do so.
   streams: &cli
     <<: *agent
     restart: "no"
     entrypoint: ["fedbus"]
-    command: ["dlq", "list"]
+    command: ["streams"]
     env_file: .fedbus/logins/cli.env
     environment: &operator
       <<: *broker

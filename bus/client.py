@@ -115,7 +115,8 @@ class Bus:
             create_streams: create missing streams and update outdated ones. Set it to false in programs that only read.
 
         Raises:
-            BrokerUnavailableError: the broker did not answer in time, refuses the login, or has no JetStream.
+            BrokerUnavailableError: the broker did not answer in time, refuses the login, is too old, or has no
+                JetStream.
             StreamTakenError: another application has a stream with a name or subject that fedbus needs.
             StreamRefusedError: the broker refuses to create or update a stream.
             NoStreamsError: there are no streams, and ``create_streams`` is false.

@@ -62,6 +62,12 @@ class BrokerOutdatedError(BrokerUnavailableError):
     code = "broker_outdated"
 
 
+class ServerTooOldError(BrokerUnavailableError):
+    """The nats-server lacks features that fedbus needs."""
+
+    code = "server_too_old"
+
+
 class JetStreamMissingError(BrokerUnavailableError):
     """The broker can be reached, but JetStream is not enabled for this account."""
 

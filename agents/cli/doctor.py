@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import importlib
+import os
 import re
 import shutil
 import socket
@@ -18,15 +20,21 @@ from rich.markup import escape
 from fedbus.agents.cli.console import console
 from fedbus.agents.engines import choose
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.connection import BrokerDiscovery
 from fedbus.agents.system.chromium import check_page, find_chromium
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.server import find_nats_server
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.broker.server_version import check_server_version
+from fedbus.bus.errors import FedbusError, ServerTooOldError
 from fedbus.bus.process.installation import install_command
+from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.dataset import load_dataset
 
 VERSION_S = 10
 """Seconds to wait until a program has printed its version."""
+BROKER_S = 2.0
+"""Seconds to wait for the broker of ``NATS_URL``."""
 PORTS = {"dashboard": 8700, "broker": 4222}
 
 
@@ -70,7 +78,9 @@ def examine() -> Iterator[Finding]:
     yield Finding("Python 3.11 to 3.14", fits, version, "apt-get install -y python3")
     yield _imported("onnxruntime.capi._pybind_state", "for native clients and evaluation", "make setup")
     yield _checked("native engine", _engine)
-    yield _checked("nats-server", lambda: _version_of(find_nats_server()))
+    yield _checked("nats-server", _nats_server)
+    if os.environ.get("NATS_URL"):
+        yield asyncio.run(_broker())
     dashboard = _checked("built dashboard", check_page)
     yield _node(needed=not dashboard.good)
     yield _checked("Chromium", lambda: _version_of(str(find_chromium())))
@@ -82,6 +92,23 @@ def examine() -> Iterator[Finding]:
     for name, port in PORTS.items():
         yield _port(name, port)
     yield from _proxies()
+
+
+def _nats_server() -> str:
+    program = find_nats_server()
+    version = _version_of(program)
+    check_server_version(version, program)
+    return version
+
+
+async def _broker() -> Finding:
+    """Check the version of the broker of ``NATS_URL``. One that cannot be reached is only a note."""
+    name, settings = "broker of NATS_URL", BrokerDiscovery(OPERATOR).settings
+    try:
+        async with open_connection(settings, name="doctor", wait_s=BROKER_S, on_waiting=None) as link:
+            return Finding(name, True, f"nats-server {link.server_version} at {link.settings.place}")
+    except FedbusError as error:
+        return Finding(name, False, error.message, error.hint, needed=isinstance(error, ServerTooOldError))
 
 
 def _engine() -> str:

@@ -51,6 +51,7 @@ COMMANDS = {
         "doctor": "fedbus.agents.cli.doctor:doctor",
         "token": "fedbus.agents.cli.token:app",
         "nats-config": "fedbus.agents.cli.nats_config:nats_config",
+        "streams": "fedbus.agents.cli.streams:streams",
         "dlq": "fedbus.agents.cli.dlq:app",
         "gc": "fedbus.agents.cli.maintenance:gc",
     },

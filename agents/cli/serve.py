@@ -236,7 +236,7 @@ async def _broker(store: Path, port: int, cluster: int) -> None:
     async with embedded_cluster(store / "nats", places(cluster), port=port, passwords=connection.passwords) as servers:
         connection = connection.model_copy(update={"nats_url": servers.url})
         connection.write(store)
-        await make_streams(connection, "broker", replicas=servers.replicas)
+        await make_streams(connection, replicas=servers.replicas)
         option = _store_option(store)
         note = "" if option else "; fedbus commands in this folder connect to it automatically"
         console.print(f"NATS on {servers.url}{note}", soft_wrap=True)

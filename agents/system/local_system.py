@@ -29,7 +29,7 @@ from fedbus.bus.broker.cluster import places, store_of
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, Member, check_port_free, embedded_server
-from fedbus.bus.client import Bus
+from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import SITE
 
@@ -213,12 +213,11 @@ def client_commands(
     return commands
 
 
-async def make_streams(connection: InstanceInfo, name: str, *, replicas: int | None = None) -> None:
+async def make_streams(connection: InstanceInfo, *, replicas: int | None = None) -> None:
     """Create the broker's streams by connecting as operator. Agents may not create them, and wait until they exist.
 
     Args:
         connection: how to reach the broker.
-        name: name of this connection at the broker.
         replicas: number of brokers that store each stream. ``FEDBUS_REPLICAS`` overrides it.
 
     Raises:
@@ -226,8 +225,7 @@ async def make_streams(connection: InstanceInfo, name: str, *, replicas: int | N
     """
     settings = connection.settings()
     settings = settings.model_copy(update={"replicas": settings.replicas or replicas})
-    async with Bus.connect(settings, name=name, wait_s=BROKER_READY_S):
-        pass
+    await update_streams(settings, wait_s=BROKER_READY_S)
 
 
 @contextlib.asynccontextmanager
@@ -290,7 +288,7 @@ async def running_system(
                 hint = f"choose another --metrics-port; it needs {len(names)} free ports in a row"
                 check_port_free(metrics_host(), metrics_port + index, hint=hint)
         connection = InstanceInfo(nats_url=nats_url, passwords=passwords, join_token=join_token)
-        await make_streams(connection, "up", replicas=cluster if cluster > 1 else None)
+        await make_streams(connection, replicas=cluster if cluster > 1 else None)
         async with supervisor(children) as processes:
             system = System(connection, processes, store, logs, environment, metrics_port, names)
             # Start in reverse order: the gateway is the last of ``AGENTS``, and clients wait for it.

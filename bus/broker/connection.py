@@ -25,6 +25,7 @@ from fedbus.bus.broker.multi_replies import Inboxes
 from fedbus.bus.broker.outdated_broker import is_own_inbox, outdated, should_allow
 from fedbus.bus.broker.reconnect import BrokerLocator, is_same_stream
 from fedbus.bus.broker.refused_requests import Attempt, TrackingClient, current_attempt
+from fedbus.bus.broker.server_version import check_server_version
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError
 from fedbus.bus.schemas.subjects import EVENT_STREAM
@@ -82,6 +83,12 @@ class BrokerConnection:
         self._resuming: asyncio.Task[None] | None = None
         self._listeners: set[Wakeable] = {self.inboxes}
         self._connector = Connector(client, self._locator.settings)
+
+    @property
+    def server_version(self) -> str:
+        """Version of the connected nats-server, such as ``2.15.1``."""
+        # nats-py 2.16 has public access only to the parts of the version.
+        return str(self.nc._server_info.get("version", ""))
 
     async def open(self, *, name: str, wait_s: float | None, on_waiting: Callable[[str], object] | None) -> None:
         """Connect, and wait for the broker without limit or for ``wait_s`` seconds.
@@ -322,10 +329,15 @@ async def open_connection(
 
     Args:
         load_settings: returns the broker's address and login. It is called again when the connection is lost.
+
+    Raises:
+        BrokerUnavailableError: as ``BrokerConnection.open``.
+        ServerTooOldError: fedbus does not work with the broker's version of nats-server.
     """
     link = BrokerConnection(load_settings)
     await link.open(name=name, wait_s=wait_s, on_waiting=on_waiting)
     try:
+        check_server_version(link.server_version, link.settings.place)
         yield link
     finally:
         await link.close()

@@ -9,11 +9,14 @@ from functools import partial
 
 from nats.js.errors import ServiceUnavailableError
 
-from fedbus.bus.broker.connection import BrokerConnection
+from fedbus.bus.broker.connection import BrokerConnection, open_connection
 from fedbus.bus.broker.error_codes import NO_JETSTREAM, reason
+from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError
+from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.payload import SITE
+from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 ANSWER_S = 30.0
 """Seconds for the broker to reply to requests about streams. A cluster that has just started elects its leaders first,
@@ -26,7 +29,7 @@ log = logging.getLogger(__name__)
 async def prepare_streams(link: BrokerConnection, *, create: bool, limited: bool) -> None:
     """Create or update fedbus's streams, or only check that they exist if ``create`` is false.
 
-    A login that may not create streams waits without limit until the operator has created them, and logs that once.
+    A login that may not create streams waits without limit until the operator has created them, and logs that.
 
     Args:
         limited: fail if the broker does not reply for ``ANSWER_S`` seconds.
@@ -37,26 +40,50 @@ async def prepare_streams(link: BrokerConnection, *, create: bool, limited: bool
         BrokerOutdatedError: the broker has the permissions of an earlier version.
         StreamTakenError, StreamRefusedError, NoStreamsError: see ``fedbus.bus.broker.topology``.
     """
+    reminder = ThrottledLog(log.warning)
+    while True:
+        try:
+            return await _prepare_once(link, create=create, limited=limited)
+        except PermissionDeniedError as error:
+            reminder.waits(f"{error.message}; waiting until the operator has run `fedbus streams`")
+            await asyncio.sleep(PAUSE_S)
+
+
+async def update_streams(settings: BusSettings, *, wait_s: float) -> int:
+    """Create or update fedbus's streams, and return the number of servers that store each.
+
+    Args:
+        wait_s: seconds to wait for the broker.
+
+    Raises:
+        PermissionDeniedError: a stream has to be created or updated, and this login may not do so.
+        FedbusError: as ``open_connection`` and ``prepare_streams``.
+    """
+    async with open_connection(lambda: settings, name="streams", wait_s=wait_s, on_waiting=None) as link:
+        await _prepare_once(link, create=True, limited=True)
+        events = await link.persist(partial(link.js.stream_info, EVENT_STREAM))
+        return events.config.num_replicas or 1
+
+
+async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) -> None:
     address = link.settings.place
     if create:
         attempt = partial(ensure_topology, link.js, replicas=link.settings.replicas, address=address)
     else:
         attempt = partial(check_topology, link.js, address=address)
-    logged = False
-    while True:
-        try:
-            async with asyncio.timeout(ANSWER_S if limited else None):
-                return await link.persist(partial(_try_setup, link, attempt))
-        except TimeoutError:
-            raise BrokerUnavailableError(
-                f"the broker at {address} does not answer requests about its streams: {reason(link.outage)}",
-                hint="look at the broker's log; in a cluster, more than half of its servers have to run",
-            ) from None
-        except PermissionDeniedError as error:
-            if not logged:
-                log.warning("%s; waiting until the operator has created the streams", error.message)
-            logged = True
-            await asyncio.sleep(PAUSE_S)
+    try:
+        async with asyncio.timeout(ANSWER_S if limited else None):
+            await link.persist(partial(_try_setup, link, attempt))
+    except TimeoutError:
+        raise BrokerUnavailableError(
+            f"the broker at {address} does not answer requests about its streams: {reason(link.outage)}",
+            hint="look at the broker's log; a cluster needs a server for each replica, and more than half must run",
+        ) from None
+    except PermissionDeniedError as error:
+        raise PermissionDeniedError(
+            f"the streams at {address} are missing or outdated, and {error.message}",
+            hint="load the operator's login: set -a; . DIR/cli.env; set +a",
+        ) from None
 
 
 async def _try_setup(link: BrokerConnection, attempt: Callable[[], Awaitable[None]]) -> None:

@@ -43,6 +43,8 @@ UNDO_S = 2.0
 """Seconds to wait while the streams of a failed setup are deleted. A login without that permission gets no reply."""
 _SUBJECTS_OVERLAP = 10065
 """JetStream's error code for a new stream that listens on a subject of another stream."""
+_NO_CLUSTER = 10074
+"""JetStream's error code for several replicas on a single server."""
 MAX_DELIVERIES_ADVISORIES = f"$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.{EVENT_STREAM}.*"
 """Subjects of the advisories that the broker publishes when an event was delivered ``max_deliver`` times without an
 acknowledgement."""
@@ -126,7 +128,7 @@ async def check_topology(js: JetStreamContext, *, address: str) -> None:
     if (await _present_streams(js, address))[0] is None:
         raise NoStreamsError(
             f"the broker at {address} has no streams of fedbus, so no run was started there",
-            hint="start the agents (`fedbus up`) or a run (`fedbus run start`), or check NATS_URL",
+            hint="check NATS_URL; on your own nats-server, `fedbus streams` creates them",
         )
 
 
@@ -165,7 +167,9 @@ async def ensure_topology(js: JetStreamContext, *, replicas: int | None = None, 
                 raise await _subjects_taken(js, wanted, address) from None
             raise StreamRefusedError(
                 f"the broker at {address} refuses the stream {wanted.name}: {error.description}",
-                hint="raise the storage and stream limits of this account, or set NATS_URL to another server",
+                hint="several replicas need a cluster; check --replicas and FEDBUS_REPLICAS"
+                if error.err_code == _NO_CLUSTER
+                else "raise the storage and stream limits of this account, or set NATS_URL to another server",
             ) from None
 
 

@@ -76,8 +76,8 @@ spec:
         accessModes: ["ReadWriteOnce"]
         resources: { requests: { storage: 20Gi } }
 ---
-# Streams are the operator's to make, which every command of the operator does. Once done it is removed, so that
-# applying all of this again runs it again.
+# Creates the streams, or updates them after an upgrade. The finished job is removed, so that the next
+# `kubectl apply` runs it again.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -95,7 +95,7 @@ spec:
       containers:
         - name: streams
           image: fedbus
-          command: ["fedbus", "dlq", "list"]
+          command: ["fedbus", "streams"]
           envFrom:
             - configMapRef: { name: fedbus-settings }
             - secretRef: { name: fedbus-cli }

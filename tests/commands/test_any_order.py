@@ -165,7 +165,7 @@ async def test_who_comes_before_the_streams_waits_for_them_and_logs_no_error(
                 return bus.statistics().connected
 
         early = asyncio.create_task(works_for("labeller"))
-        await wait_for(lambda: "until the operator has created the streams" in caplog.text)
+        await wait_for(lambda: "until the operator has run `fedbus streams`" in caplog.text)
         assert await works_for("cli")
         assert await early
     assert [one.message for one in caplog.records if one.levelno >= logging.ERROR] == []

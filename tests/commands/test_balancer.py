@@ -65,7 +65,7 @@ async def test_a_run_behind_the_balancer_completes_although_one_of_two_gateways_
     def login(role: str) -> dict[str, str]:
         return common | dict(line.split("=", 1) for line in (logins / f"{role}.env").read_text().splitlines())
 
-    await shell.run("dlq", "list", **login("cli"))
+    await shell.run("streams", **login("cli"))
     ports = dict(zip(GATEWAYS, free_ports(2), strict=True))
     running: dict[str, Running] = {}
     for name in (*AGENTS, "gateway-2"):

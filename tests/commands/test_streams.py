@@ -1,0 +1,85 @@
+"""``fedbus streams``, as compose.yaml and Kubernetes run it, and the check of the server's version."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from fedbus.agents.cli.nats_config import write_logins
+from fedbus.agents.system import AGENTS
+from fedbus.bus.broker.cluster import free_ports
+from fedbus.bus.broker.server import find_nats_server
+from fedbus.bus.broker.server_version import check_server_version
+from fedbus.bus.errors import ServerTooOldError
+from tests.commands.conftest import ROOT, Shell
+from tests.commands.test_balancer import start_brokers
+from tests.unit.docs.test_compose import SERVICES
+from tests.unit.docs.test_kubernetes import PODS, SETTINGS
+
+
+def login(logins: Path, name: str) -> dict[str, str]:
+    return dict(line.split("=", 1) for line in (logins / name).read_text().splitlines())
+
+
+async def start_broker(shell: Shell) -> str:
+    """Start an empty server with docker/nats.conf and the logins in the shell's folder, and return its address."""
+    (port,) = free_ports(1)
+    config = (ROOT / "docker" / "nats.conf").read_text().replace("port: 4222", f"listen: 127.0.0.1:{port}")
+    (shell.folder / "nats.conf").write_text(config.replace(":8222", ":-1").replace('"/data"', '"data"'))
+    await (await shell.start_program(find_nats_server(), "-c", "nats.conf")).says("Server is ready")
+    return f"nats://127.0.0.1:{port}"
+
+
+async def test_the_commands_of_compose_start_all_agents_on_an_empty_server(shell: Shell) -> None:
+    write_logins(shell.folder)
+    common = {"NATS_URL": await start_broker(shell), "FEDBUS_GATEWAY_PORT": "0"}
+    logins = {name: login(shell.folder, Path(SERVICES[name]["env_file"]).name) for name in ("streams", *AGENTS)}
+    assert SERVICES["streams"]["entrypoint"] == ["fedbus"]
+    command = SERVICES["streams"]["command"]
+    assert "need a cluster" in await shell.run(*command, "--replicas", "3", code=1, **common, **logins["streams"])
+    assert "each on 1 server" in await shell.run(*command, **common, **logins["streams"])
+    agents = [
+        await shell.start_program(sys.executable, "-m", *SERVICES[name]["command"], **common, **logins[name])
+        for name in AGENTS
+    ]
+    for agent in agents:
+        await agent.says("connected; ready")
+    await agents[-1].says("create a token with `fedbus token create --role train`")
+
+
+@pytest.mark.large
+@pytest.mark.timeout(300)
+async def test_the_commands_of_kubernetes_start_all_agents_on_an_empty_cluster(shell: Shell) -> None:
+    logins = shell.folder / "logins"
+    here = {"NATS_URL": await start_brokers(shell, logins), "FEDBUS_METRICS_HOST": "127.0.0.1"}
+    common = SETTINGS | here | {"FEDBUS_METRICS_PORT": "0", "FEDBUS_GATEWAY_PORT": "0"}
+    running = {}
+    for name in (*AGENTS, "streams"):
+        (container,) = PODS[name]["containers"]
+        role = container["envFrom"][1]["secretRef"]["name"].removeprefix("fedbus-")
+        words = container.get("command") or ("python", "-m", *container["args"])
+        program = str(Path(sys.executable).with_name(words[0]))
+        running[name] = await shell.start_program(program, *words[1:], **common, **login(logins, f"{role}.env"))
+    await running.pop("streams").says("each on 3 servers", within_s=120)
+    for agent in running.values():
+        await agent.says("connected; ready")
+
+
+@pytest.mark.large
+async def test_the_login_of_an_agent_is_refused(shell: Shell) -> None:
+    write_logins(shell.folder)
+    said = await shell.run("streams", code=1, NATS_URL=await start_broker(shell), **login(shell.folder, "gateway.env"))
+    assert "load the operator's login" in said
+
+
+@pytest.mark.parametrize("version", ["2.9.10", "2.11.11", "nats-server: v2.12.1"])
+def test_an_old_server_is_refused(version: str) -> None:
+    with pytest.raises(ServerTooOldError, match=r"\d at here is too old, fedbus needs 2\.12\.2 or later"):
+        check_server_version(version, "here")
+
+
+@pytest.mark.parametrize("version", ["2.12.2", "2.14.0-RC.1", "3.0.0", ""])
+def test_a_recent_server_is_accepted(version: str) -> None:
+    check_server_version(version, "here")
