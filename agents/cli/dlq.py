@@ -118,19 +118,34 @@ async def _retry(sequence: int | None) -> None:
 
 @app.command("remove")
 def dlq_remove(
-    sequence: Annotated[int, typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")],
+    sequence: Annotated[
+        int | None, typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")
+    ] = None,
     reason: Annotated[str, typer.Option("--reason", help="Reason why the event need not be processed.")] = "",
+    malformed: Annotated[
+        bool,
+        typer.Option("--malformed", help="Remove all messages that an agent or an older edge site could not read."),
+    ] = False,
 ) -> None:
     """Remove a dead letter from the list without processing its event, such as an invalid message."""
+    if (sequence is None) != malformed:
+        raise typer.BadParameter("give a sequence or --malformed")
     use_running_fedbus()
     asyncio.run(_remove(sequence, reason or "removed by an operator"))
 
 
-async def _remove(sequence: int, reason: str) -> None:
+async def _remove(sequence: int | None, reason: str) -> None:
     async with Bus.connect(name="dlq", wait_s=CONNECT_S) as bus:
-        for letter in _with_sequence(await bus.dead_letters(), sequence):
+        letters = await bus.dead_letters()
+        if sequence is not None:
+            for letter in _with_sequence(letters, sequence):
+                await bus.settle(letter, reason)
+                console.print(f"{sequence} removed: {letter.subject}", soft_wrap=True)
+            return
+        malformed = [letter for letter in letters if not letter.consumer]
+        for letter in malformed:
             await bus.settle(letter, reason)
-            console.print(f"{sequence} removed: {letter.subject}", soft_wrap=True)
+        console.print(f"{len(malformed)} removed, {len(letters) - len(malformed)} other dead letters stay")
 
 
 async def _removed(bus: Bus, letter: DeadLetter) -> bool:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-COMMITS = ("6a2ee15", "819cc67")
+COMMITS = ("6a2ee15", "819cc67", "65950f01")
 WITHOUT_WHEEL = "6a2ee15"
 """The wheel of this commit lacks the data files, so users installed it from a checkout, as its `make demo` did."""
 FOLDERS = {"agents", "artifacts", "bus", "data", "fedbus"}

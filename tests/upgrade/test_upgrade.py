@@ -57,7 +57,9 @@ def server() -> Iterator[LabelServer]:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("commit", [pytest.param(COMMITS[0], marks=pytest.mark.upgrade), *COMMITS[1:]])
+@pytest.mark.parametrize(
+    "commit", [commit if commit == "819cc67" else pytest.param(commit, marks=pytest.mark.upgrade) for commit in COMMITS]
+)
 async def test_the_current_version_continues_the_runs_of_a_released_one(
     commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

@@ -1,0 +1,74 @@
+"""Upgrade as docs/upgrading.md says, with a nats-server of one's own and with an edge site."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from fedbus.bus.broker.cluster import free_ports
+from tests.commands.conftest import Running, Shell
+from tests.commands.conftest import command_forks as command_forks
+from tests.commands.conftest import shell as shell
+from tests.commands.test_streams import login, start_broker
+from tests.upgrade.releases import COMMITS, TODAY, Version, is_known, source_of
+
+pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(600)]
+
+
+def released(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Version:
+    if not is_known(commit):
+        pytest.skip(f"this checkout lacks the history: git fetch --unshallow brings {commit}")
+    return Version(TODAY.python, source_of(commit, tmp_path_factory.mktemp(commit)))
+
+
+async def start(shell: Shell, version: Version, line: str, **environment: str) -> Running:
+    return await shell.start_program(*version.program, *line.split(), **version.environment, **environment)
+
+
+async def run(shell: Shell, version: Version, line: str, **environment: str) -> None:
+    running = await start(shell, version, line, **environment)
+    assert await running.ended(within_s=120) == 0, running.said
+
+
+@pytest.mark.parametrize("commit", COMMITS[1:])
+async def test_agents_continue_a_run_after_the_streams_are_updated(
+    commit: str, shell: Shell, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    old = released(commit, tmp_path_factory)
+    await run(shell, old, "nats-config -o .")
+    broker = {"NATS_URL": await start_broker(shell)}
+    line = "run start --name open --users 2 --images 2 --rounds 1 --go"
+    await run(shell, old, line, **broker, **login(shell.folder, "cli.env"))
+    await shell.close()
+
+    await shell.run("nats-config", "-o", ".", "--force")
+    broker = {"NATS_URL": await start_broker(shell)}
+    operator = broker | login(shell.folder, "cli.env")
+    assert "up to date" in await shell.run("streams", **operator)
+    (port,) = free_ports(1)
+    for role in ("labeller", "dispatcher", "aggregator", "evaluator", "gateway"):
+        await shell.start("agent", role, **broker, **login(shell.folder, f"{role}.env"), FEDBUS_GATEWAY_PORT=str(port))
+    await shell.start("client", "--native", "1", "--gateway", f"http://127.0.0.1:{port}")
+    assert "completed" in await shell.run("watch", "open", **operator)
+
+
+async def test_one_command_removes_the_dead_letters_of_an_older_site(
+    shell: Shell, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    old = released("819cc67", tmp_path_factory)
+    (port,) = free_ports(1)
+    hub = await shell.start("up", "--nats-port", "0", "--port", "0", "--sites", str(port), "--clients", "native:1")
+    await hub.says("Stop with Ctrl-C")
+    address = re.findall(r"nats://[^'\s]+", await shell.run("env", "site"))[0]
+    assert old.source is not None
+    sample = next(old.source.glob("data/**/users/manifest.json")).parent
+    await run(shell, old, f"site prepare {sample} --name lyon --users 2 --images 2 -o lyon")
+    site = await start(shell, old, f"site up lyon --port 0 --hub {address}")
+    await site.says("http://")
+    await shell.run("run", "start", "--name", "new", "--users", "2", "--images", "2", "--rounds", "1", "--go")
+    await shell.run("watch", "new")
+    await site.stop()
+    assert "no dead letters" not in await shell.run("dlq", "list")
+    assert "0 other dead letters stay" in await shell.run("dlq", "remove", "--malformed")
+    assert "no dead letters" in await shell.run("dlq", "list")
