@@ -304,7 +304,9 @@ async def _until_moved(target: InstanceInfo, find: Callable[[], InstanceInfo]) -
             if find() != target and not await _accepts_clients(target):
                 return
             try:
-                await http.get(f"{url}/healthz")
+                # A proxy answers with an error status while its gateway is away.
+                if (answer := await http.get(f"{url}/healthz")).is_error:
+                    raise httpx.HTTPError(f"HTTP {answer.status_code}")
             except httpx.HTTPError as error:
                 if connected:
                     errors.print(

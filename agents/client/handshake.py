@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
+import ssl
+from collections.abc import AsyncIterator
+from http import HTTPStatus
 
+from websockets import InvalidStatus
 from websockets.asyncio.client import ClientConnection, connect
 
 from fedbus.agents.client.address import Address
@@ -24,18 +29,45 @@ from fedbus.bus.process.logs import without_login
 
 ANSWER_S = 30.0
 """Seconds to wait for an answer of the gateway."""
+CLOSE_S = 2.0
+"""Seconds to wait until the gateway confirms the end of a connection, so that a lost gateway cannot delay a client."""
 PROBE_S = 10.0
 """Seconds for ``check_reachable``, including the connection."""
 PROBE_ENGINE = "none: checks whether the gateway is reachable"
 """Name of the engine that ``check_reachable`` reports, because it does not train."""
 _FATAL_CODES = frozenset({"token", "role", "name_taken", "version"})
 """Error codes of refusals that a retry does not change."""
+_FATAL_STATUSES: dict[int, str] = {
+    HTTPStatus.UPGRADE_REQUIRED: "the proxy does not forward WebSocket upgrades",
+    HTTPStatus.MISDIRECTED_REQUEST: "it has no token yet, and this host name is not in FEDBUS_GATEWAY_HOSTS",
+}
+"""HTTP statuses with which the gateway refuses a WebSocket, and their causes."""
 
 
 class GatewayRefusedError(FedbusError):
     """The gateway refuses this client."""
 
     code = "gateway_refused"
+
+
+@contextlib.asynccontextmanager
+async def open_socket(url: str, tls: ssl.SSLContext | None) -> AsyncIterator[ClientConnection]:
+    """Keep a WebSocket to the gateway open within the block.
+
+    Raises:
+        GatewayRefusedError: a proxy drops the upgrade, or the gateway does not serve the host name.
+        OSError, TimeoutError, websockets.WebSocketException: the gateway is unreachable.
+    """
+    proxy = websocket_proxy(url)
+    try:
+        async with connect(
+            url, ssl=tls, proxy=proxy, compression=None, max_size=2 * MAX_TEXT_BYTES, close_timeout=CLOSE_S
+        ) as socket:
+            yield socket
+    except InvalidStatus as error:
+        if (cause := _FATAL_STATUSES.get(error.response.status_code)) is None:
+            raise
+        raise GatewayRefusedError(cause, hint='see "Behind a proxy" in docs/deployment.md') from None
 
 
 async def send_hello(socket: ClientConnection, hello: Hello, url: str) -> Welcome:
@@ -54,7 +86,7 @@ async def send_hello(socket: ClientConnection, hello: Hello, url: str) -> Welcom
         if answer.code in _FATAL_CODES:
             raise GatewayRefusedError(
                 answer.message,
-                hint="check the token and the client's name, and that client and gateway have the same version",
+                hint="check --gateway, --token and the client's name, and that both have the same version",
             )
         if answer.code == "bad_message" and hello.methods:
             # Gateways of earlier versions do not know this field, and have no runs that need it.
@@ -75,16 +107,11 @@ async def check_reachable(gateway: Address) -> None:
     """Check that a gateway accepts clients with this token, and leave again.
 
     Raises:
-        GatewayRefusedError: the gateway refuses the token or the version.
+        GatewayRefusedError: the gateway refuses the token or the version, or a proxy drops the upgrade.
         OSError, TimeoutError, ProtocolError, websockets.WebSocketException: the gateway is unreachable or full.
     """
     url = gateway.socket_url
-    async with (
-        asyncio.timeout(PROBE_S),
-        connect(
-            url, ssl=gateway.tls(), proxy=websocket_proxy(url), compression=None, max_size=2 * MAX_TEXT_BYTES
-        ) as socket,
-    ):
+    async with asyncio.timeout(PROBE_S), open_socket(url, gateway.tls()) as socket:
         name = f"probe-{os.uname().nodename.split('.')[0][:20]}-{os.getpid()}"
         hello = Hello(
             protocol=PROTOCOL_VERSION,

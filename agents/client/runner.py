@@ -11,16 +11,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import websockets
-from websockets.asyncio.client import ClientConnection, connect
+from websockets.asyncio.client import ClientConnection
 
 from fedbus.agents.client.address import TRYING_AGAIN, Address, why_unreachable
-from fedbus.agents.client.handshake import ANSWER_S, send_hello
+from fedbus.agents.client.handshake import ANSWER_S, CLOSE_S, open_socket, send_hello
 from fedbus.agents.client.trainer import Finished, TaskGivenUpError, Trainer
 from fedbus.agents.client.uploader import Uploader
 from fedbus.agents.core.client_protocol.messages import (
     MAX_CHUNK_BYTES,
     MAX_SLOTS,
-    MAX_TEXT_BYTES,
     PROTOCOL_VERSION,
     Assignment,
     ErrorMessage,
@@ -39,7 +38,6 @@ from fedbus.agents.core.client_protocol.messages import (
     parse_server_messages,
 )
 from fedbus.agents.core.learning.task import TaskProgress
-from fedbus.agents.runtime.proxies import websocket_proxy
 from fedbus.agents.runtime.tasks import background
 from fedbus.agents.schemas.events import HARMLESS_REJECTIONS
 from fedbus.bus.errors import FedbusError
@@ -58,8 +56,6 @@ AHEAD_S = 0.1
 BATCH_S = 0.25
 """Seconds to collect finished updates before uploading them together. Their events then reach the stream together, and
 every reader of the stream handles a batch of events faster than single ones."""
-CLOSE_S = 2.0
-"""Seconds to wait until the gateway confirms the end of a connection, so that a lost gateway cannot delay a client."""
 FIRST_PAUSE_S, LAST_PAUSE_S = 0.1, 5.0
 """Seconds to wait before the first attempt to reconnect, and at most. The pause doubles with each attempt."""
 PROGRESS_EVERY_S = 0.2
@@ -188,14 +184,7 @@ class Client:
         connection.result()
 
     async def _connect(self) -> None:
-        async with connect(
-            self._url,
-            ssl=self._tls,
-            proxy=websocket_proxy(self._url),
-            compression=None,
-            max_size=2 * MAX_TEXT_BYTES,
-            close_timeout=CLOSE_S,
-        ) as socket:
+        async with open_socket(self._url, self._tls) as socket:
             await self._use_connection(socket)
 
     async def _use_connection(self, socket: ClientConnection) -> None:

@@ -46,6 +46,7 @@ class Access:
             open_without=is_loopback(settings.host),
             operators_token=operators_token(password) if password else "",
         )
+        self._has_no_join_token = not join_token
         self._failures = Failures(settings.max_failures)
         self._lookups = TokenBucket(LOOKUPS_PER_S)
         self._bus: Bus | None = None
@@ -62,6 +63,8 @@ class Access:
             await known.wait()
             if self.table.is_open:
                 log.warning("no join token is set: every user of this machine has full access")
+            elif self._has_no_join_token and not await bus.tokens.all():
+                log.warning("no client can join yet: create a token with `fedbus token create --role train`")
             yield
 
     async def check(self, token: str, role: Role, address: str) -> Grant:

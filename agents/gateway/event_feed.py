@@ -24,7 +24,12 @@ CAPACITY = 256
 events from the broker."""
 LAG_S = 60.0
 """Seconds that a feed waits for the rest of the gateway to read an event, before it sends the event."""
-_HEADERS = [(b"content-type", b"text/event-stream; charset=utf-8"), (b"cache-control", b"no-store")]
+_HEADERS = [
+    (b"content-type", b"text/event-stream; charset=utf-8"),
+    (b"cache-control", b"no-store"),
+    # Without it, nginx holds events back until its buffer is full.
+    (b"x-accel-buffering", b"no"),
+]
 _RUN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
 _SEQUENCE = re.compile(r"\d{1,15}")
 

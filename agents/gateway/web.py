@@ -151,6 +151,10 @@ def application(hub: Hub, data: DataControl, stop: asyncio.Event) -> ASGIApp:
         grant: Grant = request.scope[GRANT]
         return JSONResponse({"role": grant.role, "steers": run_control.allowed, "version": version("fedbus")})
 
+    async def not_upgraded(_: Request) -> Response:
+        text = "this path needs a WebSocket: the proxy does not forward WebSocket upgrades\n"
+        return PlainTextResponse(text, 426, {"Upgrade": "websocket"})
+
     async def not_built(_: Request) -> Response:
         return HTMLResponse(NOT_BUILT.format(directory=settings.static_dir.name), 503)
 
@@ -185,6 +189,7 @@ def application(hub: Hub, data: DataControl, stop: asyncio.Event) -> ASGIApp:
         Route("/objects/{sha256}", guard("watch", aborted_with_token(endpoint(objects.__call__)))),
         Route("/clients", guard("admin", endpoint(clients))),
         WebSocketRoute("/ws", ClientSocket(hub).__call__),
+        Route("/ws", not_upgraded),
         # Earlier names of paths above, for dashboards that were opened before an upgrade.
         control("/form", run_control.form, "GET"),
         control("/runs/{run}/end", run_control.cancel),

@@ -68,6 +68,7 @@ export class FakeNetwork {
         this.sockets.push(new FakeSocket());
         return this.socket;
       },
+      fetch: () => Promise.reject(new TypeError('offline')),
       now: () => this.now,
       random: () => 1,
       ...handlers,

@@ -143,6 +143,12 @@ export class GatewayApi {
 
 /** Parse an error response. Its text ends with the error code in brackets. */
 function errorOf(status: number, body: string): GatewayError {
+  // The gateway never sends these statuses. They come from a proxy, with a page of HTML.
+  if (status === 502 || status === 504) return new GatewayError('unreachable', 'The proxy cannot reach the gateway.');
+  if (status === 413) {
+    const message = 'The proxy refuses requests of this size. Its operator must allow 4 MiB (docs/deployment.md).';
+    return new GatewayError('status_413', message);
+  }
   const match = /^(.*?)\s*\[([a-z_]+)\]\s*$/s.exec(body);
   return match === null
     ? new GatewayError(`status_${status}`, body.trim() || `status ${status}`)

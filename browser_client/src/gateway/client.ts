@@ -31,7 +31,7 @@ const MAX_TASKS = 4;
  */
 const MAX_CONSECUTIVE_FAILURES = 3;
 /** Gateway errors that would recur after reconnecting with the same settings. */
-const FINAL_CODES = ['token', 'role', 'name_taken', 'version', 'replaced'];
+const FINAL_CODES = ['token', 'role', 'name_taken', 'version', 'replaced', 'proxy'];
 
 /** A task that this client has leased, and its state. */
 export interface ActiveTask {

@@ -19,6 +19,11 @@ const MAX_DELAY_MS = 30_000;
 const SILENT_HEARTBEATS = 3;
 /** WebSocket close code: a newer connection uses the same client name. */
 const REPLACED = 4001;
+/** HTTP status with which the gateway answers a request for its WebSocket that is no upgrade. */
+const UPGRADE_REQUIRED = 426;
+const NO_UPGRADES =
+  'the proxy does not forward WebSocket upgrades, or changes the header Host. ' +
+  'Its operator finds the settings under "Behind a proxy" in docs/deployment.md';
 
 /** In the state `waiting`, the connection was lost and the next attempt to connect is due later. */
 export type ConnectionState = 'closed' | 'connecting' | 'open' | 'waiting';
@@ -39,6 +44,7 @@ export interface ConnectionOptions {
   readonly onMessage: (message: Exclude<ServerMessage, Welcome>) => void;
   readonly onState: (state: ConnectionState) => void;
   readonly open?: (url: string) => Socket;
+  readonly fetch?: typeof fetch;
   readonly now?: () => number;
   readonly random?: () => number;
 }
@@ -53,6 +59,8 @@ export class Connection implements UploadChannel {
   #socket: Socket | null = null;
   #welcome: Welcome | null = null;
   #attempt = 0;
+  /** Attempts in a row in which the WebSocket did not open although the gateway answered over HTTP. */
+  #blocked = 0;
   #deadline = 0;
   #lastSent = 0;
   #lastReceived = 0;
@@ -111,7 +119,14 @@ export class Connection implements UploadChannel {
     const socket = (this.options.open ?? ((url) => new WebSocket(url)))(this.options.url);
     this.#socket = socket;
     socket.binaryType = 'arraybuffer';
+    let hasOpened = false;
+    const onLost = (): void => {
+      if (!hasOpened) void this.#checkProxy();
+      this.#reconnectLater();
+    };
     socket.onopen = () => {
+      hasOpened = true;
+      this.#blocked = 0;
       const { token, client } = this.options;
       const [engine, resume, speed] = [this.options.engine(), this.options.resume(), this.options.speed()];
       const about = { token, client, engine, resume, speed, methods: true } as const;
@@ -122,9 +137,20 @@ export class Connection implements UploadChannel {
     socket.onclose = ({ code }: CloseEvent) => {
       const message = "another connection uses this client's name";
       if (code === REPLACED) this.options.onMessage({ type: 'error', code: 'replaced', message });
-      this.#reconnectLater();
+      onLost();
     };
-    socket.onerror = () => this.#reconnectLater();
+    socket.onerror = onLost;
+  }
+
+  /** Report a proxy that blocks WebSockets. Browsers hide why one did not open, so this asks over HTTP. */
+  async #checkProxy(): Promise<void> {
+    const url = this.options.url.replace('ws', 'http');
+    const signal = AbortSignal.timeout(HANDSHAKE_TIMEOUT_MS);
+    const response = await (this.options.fetch ?? fetch)(url, { signal }).catch(() => null);
+    if (this.#state === 'open' || this.#state === 'closed') return;
+    this.#blocked = response?.status === UPGRADE_REQUIRED ? this.#blocked + 1 : 0;
+    // One such attempt proves nothing: the gateway may have started between the two requests.
+    if (this.#blocked > 1) this.options.onMessage({ type: 'error', code: 'proxy', message: NO_UPGRADES });
   }
 
   #receive(data: unknown): void {

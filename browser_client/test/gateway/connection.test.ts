@@ -26,6 +26,26 @@ describe('the connection', () => {
     expect(connection.chunkBytes).toBe(8);
   });
 
+  test.each([
+    [426, ['proxy']],
+    [502, []],
+  ])('names the proxy only if the gateway answers over HTTP twice (status %i)', async (status, expected) => {
+    const network = new FakeNetwork();
+    const codes: string[] = [];
+    const connection = network.connection({
+      fetch: () => Promise.resolve(new Response('', { status })),
+      onMessage: (message) => void (message.type === 'error' && codes.push(message.code)),
+    });
+    connection.start();
+    for (const reported of [[], expected]) {
+      network.socket.onerror?.call(network.socket as unknown as WebSocket, new Event('error'));
+      await new Promise((resolve) => setTimeout(resolve));
+      expect(codes).toEqual(reported);
+      network.now += 5_000;
+      connection.tick();
+    }
+  });
+
   test('sends a ping only after a heartbeat interval without other messages', () => {
     const network = new FakeNetwork();
     const connection = network.connection();
