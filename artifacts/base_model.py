@@ -30,6 +30,8 @@ from fedbus.data.image_format import Resizing
 from fedbus.data.image_processors import FILE_NAME
 from fedbus.data.image_sides import as_size, sides
 
+CHECKPOINT = re.compile(r"checkpoint-(\d+)")
+"""Name of a folder that a Trainer of transformers writes, with the number of its step."""
 _CLASS_NAMES = ("id2label", "label2id", "label_names")
 """Entries of a configuration with the class names. Models of timm have a list."""
 _CARD_LICENCE = re.compile(r"\A---\s*\n(?:.*\n)*?license:\s*(\S+)", re.MULTILINE)
@@ -159,7 +161,7 @@ def load_base(
     if missing_head and classes is None:
         raise ExportError(f"{source!r} has no classification head", hint="name the classes with --labels FILE")
     channels = getattr(model.config, "num_channels", 3)
-    processor = _json_file(source, FILE_NAME)
+    processor = json_file(source, FILE_NAME)
     try:
         steps, size = image_steps(processor, config.to_dict(), channels)
     except PreparationError as error:
@@ -249,7 +251,8 @@ def replace_head(base: BaseModel, classes: Sequence[str], *, seed: int) -> BaseM
     return replace(base, model=model, origin={**base.origin, "fresh_head": True})
 
 
-def _json_file(source: str, name: str) -> dict[str, Any]:
+def json_file(source: str, name: str) -> dict[str, Any]:
+    """Return the object in a model's JSON file, or {} without the file. Raises ExportError for other content."""
     path = optional_file(source, name)
     if path is None:
         return {}
@@ -265,8 +268,12 @@ def _json_file(source: str, name: str) -> dict[str, Any]:
 def optional_file(source: str, name: str) -> Path | None:
     """Return the path of a file in a local model folder, or of a downloaded file of a model on the hub.
 
-    Return None when the file does not exist or cannot be downloaded.
+    For a checkpoint of a Trainer, the file may also be in the folder above. Return None when the file does not exist or
+    cannot be downloaded.
     """
+    folder = Path(source).resolve()
+    if CHECKPOINT.fullmatch(folder.name) and not (folder / name).exists() and (folder.parent / name).is_file():
+        return folder.parent / name
     path = cached_file(
         source,
         name,

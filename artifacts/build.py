@@ -37,9 +37,11 @@ from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpe
 from fedbus.artifacts.modes import parse_mode
 from fedbus.artifacts.optimizer import LEARNING_RATE_INITIALIZER
 from fedbus.artifacts.options import BuildOptions, check_options, options_for
+from fedbus.artifacts.outputs import OutputForm, takes_logits
 from fedbus.artifacts.progress import repeating
 from fedbus.artifacts.quantities import standardised_levels
 from fedbus.artifacts.step.build import describe_norms, estimate_memory, split_model, write_step
+from fedbus.artifacts.step.first_step import check_first_step, find_weak_spots
 from fedbus.artifacts.step.float16 import write_float16
 from fedbus.artifacts.step.losses import prepare_loss
 from fedbus.artifacts.step.parity_check import (
@@ -148,7 +150,7 @@ def _build(
     model = TrainableModel(base.module, mode, seed=options.seed, tokens=takes_tokens, example=example).eval()
     spec = base.describe(sum(parameter.numel() for _, parameter in model.plain_parameters()))
     if not (isinstance(spec, VectorSpec) and spec.quantity):
-        model.read_single_output(example, len(spec.classes))
+        model.read_form(example, len(spec.classes))
     check_outputs(model, example, spec)
     options = options_for(spec, options)
     if isinstance(spec, VectorSpec) and spec.quantity is not None:
@@ -168,7 +170,7 @@ def _build(
             spec = base.describe(spec.parameters_total + sum(value.numel() for value in parts.statistics.values()))
         loss = None
         if base.loss is not None:
-            loss = prepare_loss(base.loss, parts.outputs, smoothing=options.label_smoothing, single=model.single)
+            loss = prepare_loss(base.loss, parts.outputs, smoothing=options.label_smoothing, form=model.form)
         stage("writing the graphs of the frozen layers and of one training step")
         reduced = None if options.prefix == "float32" else options.prefix
         step = None
@@ -203,6 +205,7 @@ def _build(
             base={
                 "name": base.name,
                 **describe_norms(parts),
+                **_describe_outputs(model.form, base.loss),
                 **{name: value for name, value in base.about.items() if value not in (None, {})},
             },
             build=BuildInfo(
@@ -216,8 +219,9 @@ def _build(
             ),
         )
         stage("comparing with torch")
-        errors = _check_against_torch(draft, folder, model, inputs, loss, options)
-        manifest = draft.model_copy(update={"build": draft.build.model_copy(update=errors)})
+        errors, weak_spots = _check_against_torch(draft, folder, model, inputs, loss, options)
+        about = {**draft.base, "weak_spots": weak_spots} if weak_spots else draft.base
+        manifest = draft.model_copy(update={"build": draft.build.model_copy(update=errors), "base": about})
         if STEP_HALF in manifest.engines and "half_update_error" not in errors:
             manifest = _without_float16(manifest, folder)
         if step and reduced:
@@ -227,6 +231,11 @@ def _build(
             manifest = manifest.model_copy(update={"step": step.model_copy(update={"reduced": difference})})
         (folder / MANIFEST_NAME).write_text(manifest.model_dump_json(indent=1) + "\n", encoding="utf-8")
     return manifest
+
+
+def _describe_outputs(form: OutputForm, loss: object) -> dict[str, Any]:
+    """Return the entries of the manifest's `base` for a model that returns probabilities."""
+    return {"activation": form.activation, "loss_of_logits": takes_logits(loss)} if form.activation else {}
 
 
 def _trainable(model: TrainableModel) -> dict[str, NDArray[np.float32]]:
@@ -252,14 +261,16 @@ def _check_against_torch(
     inputs: NDArray[np.float32],
     loss: Loss | None,
     options: BuildOptions,
-) -> dict[str, float]:
+) -> tuple[dict[str, float], list[str]]:
     """Run each engine's files and compare the results with torch.
 
-    Return the largest differences, by the names of the fields in ``BuildInfo``. `half_update_error` is missing if there
-    are no files for float16, or they fail the comparison. Raises SelfCheckError when the files for float32 fail it.
+    Return the largest differences, by the names of the fields in ``BuildInfo``, and the result of `find_weak_spots`.
+    `half_update_error` is missing if there are no files for float16, or they fail the comparison. Raises SelfCheckError
+    when the files for float32 fail it.
     """
     paths = artifact_paths(manifest, folder)
     errors: dict[str, float] = {}
+    weak_spots: list[str] = []
     if ORT_TRAINING in manifest.engines:
         agreement = check_training_files(manifest, paths, model, options)
         errors = {"max_gradient_error": agreement.gradient, "max_logit_error": agreement.logit}
@@ -271,7 +282,9 @@ def _check_against_torch(
         )  # fmt: skip
         engine = _engine(manifest, _exact_files(manifest, paths, STEP))
         features = engine.features(inputs)
+        check_first_step(engine, steps, features)
         step = check_parity(engine, steps, features)
+        weak_spots = find_weak_spots(engine, steps, inputs)
         errors["max_logit_error"] = max(errors.get("max_logit_error", 0.0), step.outputs)
         errors |= {"max_loss_error": step.loss, "max_update_error": step.update}
         # Values of some models exceed the range of float16. Their artifacts have no files for float16.
@@ -280,8 +293,9 @@ def _check_against_torch(
                 engine = _engine(manifest, _exact_files(manifest, paths, STEP_HALF))
                 if "half_prefix" in manifest.files:
                     features = engine.features(inputs)
+                check_first_step(engine, steps, features)
                 errors["half_update_error"] = check_parity(engine, steps, features, tolerance=FLOAT16_TOLERANCE).update
-    return errors
+    return errors, weak_spots
 
 
 def _engine(manifest: ArtifactManifest, files: Mapping[str, Path]) -> StepEngine:

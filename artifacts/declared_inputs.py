@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
 from errno import ENOENT
+from math import prod
 from os import PathLike, strerror
 from pathlib import Path
 from typing import Any
@@ -15,7 +16,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.data.dataset import MAX_VALUES, ExampleFormat
 from fedbus.data.image_format import MAX_SIDE
-from fedbus.data.image_sides import as_size
+from fedbus.data.image_sides import as_size, sides
 from fedbus.data.tables.marks import count_of
 from fedbus.data.texts import TOKENIZER_NAME
 
@@ -55,9 +56,10 @@ class Images(_Input):
         """Raise ExportError for images that fedbus cannot prepare."""
         channels = whole_number(self.channels, "the number of channels of fedbus.Images", most=MAX_SIDE)
         if channels not in (1, 3):
+            height, width = sides(_size(self.size))
             raise ExportError(
                 f"fedbus prepares images with 1 or 3 channels, not {channels}",
-                hint="as in fedbus.Images(224, channels=3)",
+                hint=_as_vectors((channels, height, width)),
             )
         mean, std = (decimal_numbers(getattr(self, name), f"the {name} of fedbus.Images") for name in ("mean", "std"))
         _replace(self, size=_size(self.size), channels=channels, mean=mean, std=std)
@@ -91,6 +93,8 @@ class Vectors(_Input):
     def __post_init__(self) -> None:
         """Raise ExportError unless the number of values is valid."""
         hint = "pass the number of columns, such as fedbus.Vectors(X.shape[1])"
+        shape = [length for length in items_of(self.values) or () if isinstance(length, int)]
+        hint = _as_vectors(shape) if len(shape) > 1 else hint
         _replace(self, values=whole_number(self.values, "the length of fedbus.Vectors", most=MAX_VALUES, hint=hint))
 
     def spec(self, **common: Any) -> ModelFacts:
@@ -170,8 +174,16 @@ def _size(value: object) -> int | tuple[int, int]:
             f"the size of fedbus.Images is one number, or height and width, not {quoted(value)}",
             hint="give the channels by name, as in fedbus.Images(224, channels=3)",
         )
-    sides = [whole_number(length, "the size of fedbus.Images", most=MAX_SIDE) for length in lengths]
-    return as_size(sides[0], sides[-1])
+    pixels = [whole_number(length, "the size of fedbus.Images", most=MAX_SIDE) for length in lengths]
+    return as_size(pixels[0], pixels[-1])
+
+
+def _as_vectors(shape: Sequence[int]) -> str:
+    """Return the hint for examples of a shape that only the model can restore, such as windows of several sensors."""
+    return (
+        f"store each example as one row of values, declare fedbus.Vectors({prod(shape)}), "
+        f"and begin the model with torch.nn.Unflatten(1, {tuple(shape)})"
+    )
 
 
 def _for_channels(name: str, value: float | Sequence[float], channels: int) -> tuple[float, ...]:

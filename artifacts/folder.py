@@ -5,10 +5,12 @@ A *role*, such as ``predict``, is the key of a file in the manifest.
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import shutil
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -54,6 +56,8 @@ _MANIFEST = r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":'
 """Matches the first lines of an artifact manifest."""
 _PROGRESS_NAME = "build.partial.json"
 """Name of a file that exists while a new build is moved into place. It lists the files of this build and the last."""
+_LOCK_WAIT_S = 60
+"""Longest wait for other builds to move their files into place, which takes milliseconds."""
 
 
 def path_of(directory: Path, role: str) -> Path:
@@ -70,10 +74,11 @@ def describe_files(directory: Path) -> dict[str, ArtifactFile]:
 def staging(directory: Path) -> Iterator[Path]:
     """Yield a temporary folder. Its files replace those of the target when the block ends without an error.
 
-    The block must also write the manifest. Only files of an earlier build are replaced or removed.
+    The block must also write the manifest. Only files of an earlier build are replaced or removed. If several builds
+    write to the same target, it contains the one that ended last.
 
     Raises:
-        ExportError: the target contains a dataset or cannot be created.
+        ExportError: the target contains a dataset, cannot be created, or stays locked by another build.
         OutputTakenError: the target contains a file that no build wrote, with the name of an artifact file.
     """
     new = not directory.exists()
@@ -88,17 +93,44 @@ def staging(directory: Path) -> Iterator[Path]:
             raise ExportError(
                 f"{directory} contains a dataset, which the artifacts would replace", hint="name another folder"
             )
-    earlier = _built_files(directory)
+    with _locked(directory):
+        _built_files(directory)
     folder = Path(tempfile.mkdtemp(prefix=".build-", dir=directory))
     try:
         yield folder
-        _exchange(folder, directory, earlier)
+        with _locked(directory):
+            _exchange(folder, directory, _built_files(directory))
     finally:
         shutil.rmtree(folder, ignore_errors=True)
         if new:
             # This removes the folder only when it is empty, as after a failed build.
             with suppress(OSError):
                 directory.rmdir()
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Let only one build at a time read or exchange the files of a folder."""
+    handle, deadline = os.open(directory, os.O_RDONLY), time.monotonic() + _LOCK_WAIT_S
+    try:
+        while _is_taken(handle):
+            if time.monotonic() > deadline:
+                raise ExportError(
+                    f"another build has locked {directory} for {_LOCK_WAIT_S} s", hint="end it, or name another folder"
+                )
+            time.sleep(0.01)
+        yield
+    finally:
+        os.close(handle)
+
+
+def _is_taken(handle: int) -> bool:
+    """Try to lock a folder, and return whether another build has the lock. Some file systems have no locks."""
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def _built_files(directory: Path) -> set[str]:
@@ -126,8 +158,11 @@ def _exchange(folder: Path, directory: Path, earlier: set[str]) -> None:
     # If this process is interrupted, the next build reads from this list which files it may replace.
     replaceable = {"files": {name: {"path": name} for name in sorted(names & earlier | built)}}
     write_atomically(directory / _PROGRESS_NAME, json.dumps(replaceable).encode())
-    # `load_manifest` rejects a folder without a manifest, so a partly replaced build cannot be loaded.
-    (directory / MANIFEST_NAME).unlink(missing_ok=True)
+    # `load_manifest` rejects a folder without a manifest, so a partly replaced build cannot be loaded. An equal build
+    # keeps its manifest, because the process that wrote it may be about to read it.
+    with suppress(FileNotFoundError):
+        if (directory / MANIFEST_NAME).read_bytes() != manifest:
+            (directory / MANIFEST_NAME).unlink()
     for name in built:
         os.replace(folder / name, directory / name)
     for name in names & earlier - built:

@@ -83,6 +83,19 @@ def image_steps(
     return steps, steps.size or model_size
 
 
+def assumed_pixels(manifest: ArtifactManifest) -> str:
+    """Return a warning if the artifacts are from a Hugging Face model without an image processor, else ""."""
+    config, model = manifest.base.get("config"), manifest.model
+    if not isinstance(model, ImageSpec) or not isinstance(config, dict):
+        return ""
+    if "processor" in manifest.base or "pretrained_cfg" in config:
+        return ""
+    return (
+        f"the model has no {FILE_NAME}, so fedbus assumes mean {model.mean[0]:g} and deviation {model.std[0]:g}. "
+        "If it was trained with others, copy that file from its base model into its folder, and build again"
+    )
+
+
 def input_of(manifest: ArtifactManifest) -> ModelInput:
     """Return the input format of the image model that artifacts were built from.
 

@@ -14,7 +14,7 @@ from fedbus.artifacts.lora import with_lora
 from fedbus.artifacts.manifest import FOLDED
 from fedbus.artifacts.modes import TrainMode
 from fedbus.artifacts.order_of_use import order_of_use
-from fedbus.artifacts.single_output import SingleOutput, single_output
+from fedbus.artifacts.outputs import OutputForm, output_form
 from fedbus.artifacts.trained_parameters import outside_base, trained_names, unshared_head
 
 _LEVELS = f"{FOLDED}levels"
@@ -34,8 +34,8 @@ class TrainableModel(torch.nn.Module):
     """
 
     _tokens = False
-    single: SingleOutput | None = None
-    """How to read the only output of a model with two classes."""
+    form = OutputForm()
+    """How to read logits from the outputs of the wrapped model."""
 
     def __init__(
         self,
@@ -59,11 +59,11 @@ class TrainableModel(torch.nn.Module):
 
     def forward(self, inputs: torch.Tensor) -> torch.Tensor:
         """Return the outputs, such as logits float32 [n, classes]."""
-        logits = logits_of(self.wrapped(inputs.long() if self._tokens else inputs))
+        logits = self.form.logits(lambda: logits_of(self.wrapped(inputs.long() if self._tokens else inputs)))
         if hasattr(self, _LEVELS):
             levels: torch.Tensor = getattr(self, _LEVELS)
             return -(logits.reshape(-1, 1) - levels).square()
-        return logits if self.single is None else self.single.logits(logits)
+        return logits
 
     def compare_with(self, levels: torch.Tensor) -> None:
         """Let a model that estimates a quantity return an output for each level, as `QuantitySpec` describes.
@@ -72,13 +72,16 @@ class TrainableModel(torch.nn.Module):
         """
         self.register_buffer(_LEVELS, levels)
 
-    def read_single_output(self, example: torch.Tensor, classes: int) -> None:
-        """Let a model with two classes and one output return two logits."""
-        if classes != 2:
-            return
+    def read_form(self, example: torch.Tensor, classes: int) -> None:
+        """Let the model return a logit for each class, also if it ends with probabilities or with a single output.
+
+        Raises ExportError if it ends with a softmax that is not over its classes.
+        """
+        outputs = None
         # Any exception can occur here. `check_outputs` runs the model again and explains it.
         with suppress(Exception), torch.enable_grad():
-            self.single = single_output(self(example), len(example))
+            outputs = self(example)
+        self.form = output_form(outputs, len(example), classes)
 
     def _order_of_use(self, example: torch.Tensor) -> list[str]:
         """Return the names of the wrapped model's parameters in the order of their use.
@@ -129,7 +132,9 @@ def count_fixed_norms(model: torch.nn.Module) -> int:
 
 def count_dropouts(model: torch.nn.Module) -> int:
     """Return the number of dropout layers with a probability above zero. The build turns them off."""
-    return sum(isinstance(module, torch.nn.modules.dropout._DropoutNd) and module.p > 0 for module in model.modules())
+    layers = sum(isinstance(module, torch.nn.modules.dropout._DropoutNd) and module.p > 0 for module in model.modules())
+    recurrent = [module for module in model.modules() if isinstance(module, torch.nn.RNNBase) and module.dropout > 0]
+    return layers + sum(module.num_layers - 1 for module in recurrent)
 
 
 def _make_exportable(model: torch.nn.Module) -> None:

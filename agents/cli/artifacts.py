@@ -16,10 +16,11 @@ from rich.table import Table
 from fedbus.agents.cli.aliases import AliasCommand
 from fedbus.agents.cli.console import console, errors
 from fedbus.agents.cli.progress_bar import stages
+from fedbus.agents.runtime.caches import cache_folder
 from fedbus.agents.schemas.counting import number_of
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ArtifactManifest, BuildInfo, load_manifest
-from fedbus.artifacts.model_input import form_of
+from fedbus.artifacts.model_input import assumed_pixels, form_of
 from fedbus.artifacts.model_specs import ModelFacts, QuantitySpec, VectorSpec
 from fedbus.artifacts.modes import parse_mode
 from fedbus.artifacts.quantities import quantity_of
@@ -80,8 +81,8 @@ def build(
         typer.Option(
             "--model",
             help="Image classifier, text encoder or language model: a name on the Hugging Face hub, a folder that "
-            "save_pretrained wrote, or FILE.py:FUNCTION, which returns a fedbus.Model. Default: a small model that "
-            "suits --data.",
+            "save_pretrained, a Trainer or PEFT wrote, or FILE.py:FUNCTION, which returns a fedbus.Model. Default: a "
+            "small model that suits --data.",
         ),
     ] = None,
     data: Annotated[
@@ -226,9 +227,11 @@ def _load_model(
     try:
         from fedbus.artifacts.base_model import load_base
         from fedbus.artifacts.language_model import is_language_model, load_language_model
+        from fedbus.artifacts.saved_models import model_folder
         from fedbus.artifacts.text_classifier import is_text_classifier, load_text_classifier
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
+    model = model_folder(model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True))
     if labels.quantity is None and is_text_classifier(model):
         frozen = parse_mode(train).kind.startswith("head")
         return load_text_classifier(
@@ -284,6 +287,13 @@ def _print(manifest: ArtifactManifest, directory: Path) -> None:
         **_reduced(manifest),
         "engines": f"onnxruntime's {', '.join(_ONNXRUNTIME_BUILDS.get(name, name) for name in manifest.offered)}",
     }
+    if activation := manifest.base.get("activation"):
+        loss = "training uses" if manifest.base.get("loss_of_logits") else "its loss gets them, and predictions use"
+        rows["outputs"] = f"the model returns probabilities; {loss} the logits before the {activation}"
+    if isinstance(spots := manifest.base.get("weak_spots"), list):
+        rows["warning"] = "; ".join(map(str, spots))
+    if assumed := assumed_pixels(manifest):
+        rows["pixels"] = assumed
     if norms := _batch_norms(manifest):
         rows["batch norm"] = norms
     if dropouts := manifest.build.dropouts:

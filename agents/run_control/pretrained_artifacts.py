@@ -10,6 +10,7 @@ from typing import Final
 
 from fedbus.agents.runtime.caches import cache_folder
 from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, STEP_HALF
+from fedbus.artifacts.model_input import assumed_pixels
 from fedbus.artifacts.suggested_build import missing_package
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
@@ -50,13 +51,16 @@ def pretrained_artifacts(
         from fedbus.artifacts.base_model import load_base
         from fedbus.artifacts.build import build_artifacts
         from fedbus.artifacts.options import BuildOptions
+        from fedbus.artifacts.saved_models import model_folder
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
     stage(f"loading {model}")
     rate = LEARNING_RATE if classes is None else BuildOptions.learning_rate
     options = BuildOptions(TRAINED, prefix=FROZEN, engines=(STEP, STEP_HALF), learning_rate=rate)
     command = f"fedbus artifacts build --model {model} --train {TRAINED} --backbone-dtype {FROZEN}"
-    build_artifacts(load_base(model, classes=classes, stage=stage), options, folder, command=command, stage=stage)
+    base = load_base(model_folder(model, cache_folder(), report=report), classes=classes, stage=stage)
+    if assumed := assumed_pixels(build_artifacts(base, options, folder, command=command, stage=stage)):
+        report(assumed)
     return folder
 
 

@@ -14,17 +14,17 @@ from torch.utils._python_dispatch import _disable_current_modes
 from torch.utils._pytree import tree_map_only
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.single_output import SingleOutput
+from fedbus.artifacts.outputs import OutputForm
 from fedbus.artifacts.step.trace import Loss
 from fedbus.artifacts.user_frame import user_location
 
 
-def prepare_loss(loss: object, outputs: Tensor, *, smoothing: float, single: SingleOutput | None = None) -> Loss:
+def prepare_loss(loss: object, outputs: Tensor, *, smoothing: float, form: OutputForm | None = None) -> Loss:
     """Return the function that computes the loss from outputs and targets, which are probabilities.
 
     `loss` is a function, a module or a class of modules such as ``torch.nn.CrossEntropyLoss``. If it accepts only class
-    numbers as targets, it gets the most probable class. `outputs` is an example of the model's outputs. With `single`,
-    the loss gets the model's only output and the probability of the second class.
+    numbers as targets, it gets the most probable class. `outputs` is an example of the model's logits. The loss gets
+    them in the `form` in which the user's module returns them.
 
     Raises:
         ExportError: the loss fails, does not return a single number, or takes class numbers and there is label
@@ -34,15 +34,16 @@ def prepare_loss(loss: object, outputs: Tensor, *, smoothing: float, single: Sin
         loss = _call(loss, loss)
     if not callable(loss):
         raise ExportError(f"a loss is a function of outputs and targets, not a {type(loss).__name__}")
-    if single is not None:
-        return _of_single_output(loss, single, outputs)
-    function: Loss = _with_classes_second(loss) if _is_cross_entropy(loss) and outputs.ndim > 2 else loss
+    form = form or OutputForm()
+    function = form.loss(loss)
     targets = torch.nn.functional.one_hot(outputs.argmax(-1), outputs.shape[-1]).float()
     try:
         value = _call(loss, function, outputs, targets)
     except ExportError as error:
+        if form.single is not None:
+            raise
         # Some losses accept only class numbers.
-        function = _of_classes(loss)
+        function = _of_classes(function)
         try:
             value = _call(loss, function, outputs, targets)
         except ExportError:
@@ -53,14 +54,6 @@ def prepare_loss(loss: object, outputs: Tensor, *, smoothing: float, single: Sin
                 hint="leave out --label-smoothing, or use a loss of probabilities: torch.nn.CrossEntropyLoss()",
             ) from None
     _check_value(loss, value)
-    return _in_float32(function)
-
-
-def _of_single_output(loss: Callable[..., Any], single: SingleOutput, outputs: Tensor) -> Loss:
-    """Return the loss for a model with one output. Its target is the probability of the second class."""
-    function = single.loss(loss)
-    targets = torch.nn.functional.one_hot(outputs.argmax(-1), 2).float()
-    _check_value(loss, _call(loss, function, outputs, targets))
     return _in_float32(function)
 
 
@@ -100,15 +93,6 @@ def _to_float32(value: Tensor) -> Tensor:
     # During tracing, only constants are ordinary tensors. Convert them now, not in the graph.
     with nullcontext() if isinstance(value, FakeTensor) else _disable_current_modes():
         return value.float()
-
-
-def _is_cross_entropy(loss: object) -> bool:
-    return isinstance(loss, torch.nn.CrossEntropyLoss) or loss is torch.nn.functional.cross_entropy
-
-
-def _with_classes_second(loss: Callable[..., Any]) -> Loss:
-    """Return the loss for outputs [n, tokens, classes]. torch expects the classes on the second axis."""
-    return lambda outputs, targets: loss(outputs.movedim(-1, 1), targets.movedim(-1, 1))
 
 
 def _of_classes(loss: Callable[..., Any]) -> Loss:

@@ -43,6 +43,15 @@ class MaskedGradientError(SelfCheckError):
     it by 0, which gives NaN.
     """
 
+    @classmethod
+    def explained(cls) -> MaskedGradientError:
+        """Return the error with its message and hint."""
+        return cls(
+            "the exported step computes infinity or NaN where torch does not",
+            hint="some gradient is infinite, such as that of sqrt at 0, and torch ignores it: "
+            "keep the operator's argument away from 0, as x.clamp(min=1e-6) does",
+        )
+
 
 class StepAgreement(NamedTuple):
     """Relative differences between an engine and torch.
@@ -86,6 +95,7 @@ class TorchSteps:
     The steps start from random parameters near those of the model, which is not changed.
 
     Attributes:
+        initial: the model's own parameters, with which every run begins, float32 [n].
         start: the parameters before the first step, float32 [n].
         outputs: the outputs for `inputs` with these parameters.
         labels: the class indices of each step's examples. These are the first of `inputs`.
@@ -113,12 +123,13 @@ class TorchSteps:
         """
         self._generator = np.random.default_rng(seed)
         named = plain_tensors(model)
+        self.initial = torch.cat([named[name].detach().reshape(-1) for name in order])
         # LoRA's B is initially zero, which makes the gradient of A zero. So start from perturbed parameters.
-        start = torch.cat([named[name].detach().reshape(-1) for name in order])
-        self.start = start + 0.02 * torch.from_numpy(self._generator.standard_normal(len(start), dtype=np.float32))
+        noise = self._generator.standard_normal(len(self.initial), dtype=np.float32)
+        self.start = self.initial + 0.02 * torch.from_numpy(noise)
         self.rate = rate
-        self._new_reference = partial(Reference, model, order, loss or cross_entropy, rule, self.start, rate)
-        self.reference = self._new_reference()
+        self._new_reference = partial(Reference, model, order, loss or cross_entropy, rule, rate=rate)
+        self.reference = self._new_reference(self.start)
         self.outputs = self.reference.outputs(torch.from_numpy(inputs)).numpy()
         classes = self.outputs.shape[-1]
         self.labels, self.losses = [], []
@@ -131,6 +142,15 @@ class TorchSteps:
             self.losses.append(self.reference.step(*step))
             self._steps.append(step)
 
+    def take_first_step(self, inputs: NDArray[np.float32] | None = None) -> None:
+        """Take a step from `initial`, with the first batch or with these inputs and its targets.
+
+        Raises SelfCheckError with the cause when a result is not finite.
+        """
+        examples, targets = self._steps[0]
+        examples = examples if inputs is None else torch.from_numpy(inputs)
+        self._new_reference(self.initial).step(examples, targets[: len(examples)])
+
     def update_error(self, parameters: NDArray[np.float32]) -> float:
         """Return the difference between parameters after the same steps and torch's, relative to their change."""
         return _update_error(self.reference, self.start, parameters)
@@ -138,7 +158,7 @@ class TorchSteps:
     @cached_property
     def rounding_error(self) -> float:
         """The `update_error` of torch's own steps after a change of the inputs as small as a rounding error."""
-        repeated = self._new_reference()
+        repeated = self._new_reference(self.start)
         for examples, targets in self._steps:
             noise = torch.from_numpy(self._generator.standard_normal(examples.shape, dtype=np.float32))
             repeated.step(examples * (1 + _ROUNDING * noise), targets)
@@ -163,11 +183,7 @@ def check_parity(
     update = expected.update_error(trainer.parameters())
     agreement = StepAgreement(outputs, largest(loss_errors), update)
     if not np.isfinite(agreement).all():
-        raise MaskedGradientError(
-            "the exported step computes infinity or NaN where torch does not",
-            hint="some gradient is infinite, such as that of sqrt at 0, and torch ignores it: "
-            "keep the operator's argument away from 0, as x.clamp(min=1e-6) does",
-        )
+        raise MaskedGradientError.explained()
     close = largest((outputs, agreement.loss)) <= tolerance < update <= _MOST_ROUNDING
     # The gradients of ReLU6 or max pooling jump, so a rounding error can change them by much more.
     if close and update <= _ROUNDING_FACTOR * expected.rounding_error:

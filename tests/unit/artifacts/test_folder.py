@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from threading import Barrier
 
 import pytest
 
@@ -60,6 +63,8 @@ def test_a_failed_build_keeps_files_that_the_user_added_to_the_new_folder(tmp_pa
 
 def test_a_build_after_an_interrupted_one_replaces_its_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     build(tmp_path)
+    # The earlier build differs from the next one.
+    (tmp_path / MANIFEST_NAME).write_text((tmp_path / MANIFEST_NAME).read_text() + "\n")
     moved = list[str]()
 
     def interrupted(source: str | Path, target: Path) -> None:
@@ -78,3 +83,25 @@ def test_a_build_after_an_interrupted_one_replaces_its_files(tmp_path: Path, mon
     build(tmp_path)
     assert load_manifest(tmp_path)
     assert {path.name for path in tmp_path.iterdir()} == {*SHIPPED, MANIFEST_NAME}
+
+
+def test_builds_that_end_at_the_same_moment_leave_one_whole_build(tmp_path: Path) -> None:
+    ending = Barrier(4, timeout=30)
+
+    def build_with_others(number: int) -> None:
+        with staging(tmp_path) as folder:
+            (folder / "step.onnx").write_text(str(number))
+            # Only some builds have this file.
+            names = ["step.onnx", *(["prefix.onnx"] if number % 2 else [])]
+            (folder / names[-1]).write_text(str(number))
+            files = {name: {"path": name} for name in names}
+            (folder / MANIFEST_NAME).write_text(
+                json.dumps({"version": 1, "name": str(number), "kind": "", "files": files})
+            )
+            ending.wait()
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(build_with_others, range(4)))
+    manifest = json.loads((tmp_path / MANIFEST_NAME).read_text())
+    left = {path.name: path.read_text() for path in tmp_path.iterdir() if path.name != MANIFEST_NAME}
+    assert left == dict.fromkeys(manifest["files"], manifest["name"])

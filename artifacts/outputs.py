@@ -1,0 +1,137 @@
+"""Read logits from a model that returns probabilities, or only one output for two classes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Literal
+
+import torch
+from torch import Tensor
+from torch.nn import functional
+from torch.overrides import TorchFunctionMode
+
+from fedbus.artifacts.errors import ExportError
+
+Activation = Literal["softmax", "sigmoid"]
+_ACTIVATIONS = (
+    torch.softmax, functional.softmax, Tensor.softmax, torch.special.softmax,
+    torch.sigmoid, Tensor.sigmoid, torch.special.expit,
+)  # fmt: skip
+_VIEWS = ("View", "Squeeze", "Unsqueeze", "Select", "Reshape", "Flatten", "Alias", "Slice", "Clone", "Clamp")
+"""Beginnings of the names of gradient functions after which probabilities are still probabilities."""
+_EDGE = 1e-6
+"""Distance of a probability from 0 and 1 from which on its logit stays constant. The logit of 1 is infinite."""
+_SMALLEST = 1e-30
+"""Probability below which its logarithm stays constant. The logarithm of 0 is infinite."""
+
+
+@dataclass(frozen=True)
+class OutputForm:
+    """The form of a model's outputs. The default is a logit for each class.
+
+    Logarithms of probabilities, as ``torch.nn.LogSoftmax`` returns them, are logits too.
+
+    Attributes:
+        activation: the function that turns logits into the outputs, if these are probabilities.
+        single: the shape of one example's output, () or (1,), if two classes share it. It belongs to the second class.
+    """
+
+    activation: Activation | None = None
+    single: tuple[int, ...] | None = None
+
+    def logits(self, call: Callable[[], Tensor]) -> Tensor:
+        """Return logits [n, ..., classes] for the outputs that `call` computes."""
+        values = call() if self.activation is None else self._before_activation(call)
+        if self.single is None:
+            return values
+        values = values.reshape(-1)
+        return torch.stack([torch.zeros_like(values), values], 1)
+
+    def _before_activation(self, call: Callable[[], Tensor]) -> Tensor:
+        with _LastActivation() as last:
+            outputs = call()
+        if outputs is last.result:
+            return last.argument
+        # The model changes its probabilities afterwards, as the mean of an ensemble does.
+        if self.activation == "softmax":
+            return outputs.clamp(min=_SMALLEST).log()
+        return outputs.clamp(_EDGE, 1 - _EDGE).logit()
+
+    def loss(self, loss: Callable[..., Any]) -> Callable[[Tensor, Tensor], Any]:
+        """Return a loss of logits and targets that passes the model's own outputs and their targets to `loss`.
+
+        Those losses of torch that expect logits or their log-softmax get these instead of probabilities.
+        """
+
+        def compute(values: Tensor, targets: Tensor) -> Any:
+            if self.single is not None:
+                values, targets = (both[:, 1].reshape(-1, *self.single) for both in (values, targets))
+            if self.activation is not None and not takes_logits(loss):
+                values = values.softmax(-1) if self.activation == "softmax" else values.sigmoid()
+            elif self.activation is not None and _is_log_likelihood(loss):
+                values = values.log_softmax(-1)
+            if values.ndim > 2 and (_is_cross_entropy(loss) or _is_log_likelihood(loss)):
+                # torch expects the classes on the second axis. Class numbers have no such axis.
+                values, targets = values.movedim(-1, 1), targets.movedim(-1, 1) if targets.ndim > 2 else targets
+            return loss(values, targets)
+
+        return compute
+
+
+def takes_logits(loss: object) -> bool:
+    """Return whether a loss is known to be wrong for probabilities. None stands for the default, the cross-entropy."""
+    binary = isinstance(loss, torch.nn.BCEWithLogitsLoss) or loss is functional.binary_cross_entropy_with_logits
+    return loss is None or binary or _is_cross_entropy(loss) or _is_log_likelihood(loss)
+
+
+def _is_cross_entropy(loss: object) -> bool:
+    return isinstance(loss, torch.nn.CrossEntropyLoss) or loss is functional.cross_entropy
+
+
+def _is_log_likelihood(loss: object) -> bool:
+    return isinstance(loss, torch.nn.NLLLoss) or loss is functional.nll_loss
+
+
+def output_form(outputs: object, examples: int, classes: int) -> OutputForm:
+    """Return the form of a model's outputs for a batch. Their gradient function shows the model's last operator.
+
+    Raises ExportError if the model ends with a softmax over another axis than that of the classes.
+    """
+    if not isinstance(outputs, Tensor) or not outputs.is_floating_point():
+        return OutputForm()
+    step = outputs.grad_fn
+    while step is not None and step.name().startswith(_VIEWS):
+        step = step.next_functions[0][0]
+    last = "" if step is None else step.name()
+    activation: Activation | None = "sigmoid" if last.startswith("Sigmoid") else None
+    if classes == 2 and outputs.shape in ((examples,), (examples, 1)):
+        if last.startswith("Softmax") and bool((outputs == 1).all()):
+            raise ExportError("the softmax of the model's only output is always 1", hint="leave out the softmax")
+        return OutputForm("sigmoid" if last.startswith("Softmax") else activation, tuple(outputs.shape[1:]))
+    if outputs.ndim < 2 or outputs.shape[-1] != classes:
+        return OutputForm()
+    probabilities = outputs.exp() if last.startswith("LogSoftmax") else outputs
+    is_distribution = bool((probabilities >= 0).all() and ((probabilities.sum(-1) - 1).abs() < 1e-3).all())
+    if "Softmax" in last and not is_distribution and outputs.isfinite().all():
+        raise ExportError(
+            "the model ends with a softmax over another axis than that of its classes",
+            hint="leave out the softmax, or pass dim=-1 to it",
+        )
+    return OutputForm(activation or ("softmax" if is_distribution and probabilities is outputs else None))
+
+
+class _LastActivation(TorchFunctionMode):
+    """Records the argument and the result of the latest softmax or sigmoid function."""
+
+    argument: Tensor
+    result: Tensor | None = None
+
+    def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        result = func(*args, **(kwargs or {}))
+        if func in _ACTIVATIONS and args:
+            self.argument, self.result = args[0], result
+        elif args and args[0] is self.result and getattr(func, "__name__", "").removesuffix("__").endswith("_"):
+            # The model changes the result in place.
+            self.result = None
+        return result
