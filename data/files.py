@@ -15,9 +15,6 @@ _SYSTEM = {
 AS_UTF8 = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
 """Hint for a text in an unknown encoding."""
 
-TRAINING, EVALUATION = ("train", "training"), ("test", "val", "valid", "validation")
-"""Usual names of files and folders with the examples for training and for evaluation."""
-
 
 class ListedPath(NamedTuple):
     """A file, or a folder whose files are not listed, with the reason in `problem`."""

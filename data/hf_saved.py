@@ -18,6 +18,7 @@ import numpy as np
 from fedbus.bus.process.installation import install_command
 from fedbus.data.errors import ImageFileError, SourceMissingError, TableError
 from fedbus.data.files import some_of
+from fedbus.data.part_names import WHOLE, group_by_part
 from fedbus.data.prepare import ImageSource
 from fedbus.data.tables.arrays import class_names
 from fedbus.data.tables.table import Table
@@ -30,14 +31,25 @@ def is_saved(folder: Path) -> bool:
     return (folder / _SPLITS).is_file() or ((folder / _STATE).is_file() and (folder / _FEATURES).is_file())
 
 
-def read_saved(folder: Path) -> Table:
-    """Return the columns of a saved dataset. Images are Python dictionaries with `bytes` or `path`.
+def read_saved(folder: Path) -> dict[str, Table]:
+    """Return the columns of a saved dataset, by part. Images are Python dictionaries with `bytes` or `path`.
 
-    Raises TableError if the folder has several splits or cannot be read, and SourceMissingError without nanoarrow.
+    Raises TableError if the folder cannot be read, or if its splits are not one each for training and evaluation.
+    Raises SourceMissingError without nanoarrow.
     """
-    if (folder / _SPLITS).is_file():
-        splits = _json(folder / _SPLITS).get("splits", [])
-        raise TableError(f"{folder} has several splits: {some_of(splits)}", hint=f"choose one of them: {folder}/SPLIT")
+    if not (folder / _SPLITS).is_file():
+        return {WHOLE: _read_split(folder)}
+    splits = [name for name in _json(folder / _SPLITS).get("splits", []) if Path(name).name == name != ".."]
+    groups = {WHOLE: splits} if len(splits) == 1 else {**group_by_part(splits), WHOLE: []}
+    if max(map(len, groups.values())) != 1:
+        raise TableError(
+            f"{folder} has several splits: {some_of(splits)}",
+            hint=f"choose one of them: {folder}/SPLIT, and another one with --held-out",
+        )
+    return {part: _read_split(folder / names[0]) for part, names in groups.items() if names}
+
+
+def _read_split(folder: Path) -> Table:
     features = _json(folder / _FEATURES).get("features") or {}
     files = [folder / file["filename"] for file in _json(folder / _STATE).get("_data_files", [])]
     batches = [batch for file in files for batch in _batches(file)]

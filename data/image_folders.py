@@ -7,19 +7,19 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
 from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.files import some_of
+from fedbus.data.part_names import TRAIN, WHOLE, group_by_part, part_name
 
 Folders = tuple[str, ...]
 """Names of the folders from the top down to an image."""
 
-_TRAINING = "train|training|users"
-_EVALUATION = "test|testing|val|valid|validation|dev|eval|evaluation|held[ _-]?out"
+_USERS = "users"
 _PLAIN = "images?|imgs?|pictures?|pics?|photos?|jpe?g|png|tiff?|files?|data|dataset|part"
 """Words of folder names that only say that there are images."""
 _VERSIONS = (
@@ -96,6 +96,15 @@ def find_layout(images: Mapping[Folders, int], *, classes_from: int | None = Non
     user_level = None if users is None else users.number
     roles = {folder: Roles(name(path, classes), name(path, user_level)) for folder, path in paths.items()}
     return Layout(roles, _describe(levels, classes, users))
+
+
+def find_parts(folders: Collection[Folders], *, classes_from: int | None = None) -> dict[Folders, str]:
+    """Return the part of each folder that is in one, such as ``train`` or ``test``. They are not on `classes_from`."""
+    for level in range(max(map(len, folders), default=0)):
+        parts = _parts({folder[level] for folder in folders if len(folder) > level})
+        if parts and level + 1 != classes_from:
+            return {folder: parts[folder[level]] for folder in folders if folder[level:] and folder[level] in parts}
+    return {}
 
 
 @dataclass(frozen=True)
@@ -231,15 +240,22 @@ def _question(levels: Sequence[_Level]) -> QuestionError:
 
 def _is_split(names: Collection[str]) -> bool:
     """Return whether the folders are the parts of a collection for training and for evaluation."""
-    training, evaluation = (_count(words, names) for words in (_TRAINING, _EVALUATION))
     # A single folder `train` between others can be a class of vehicles.
-    return bool(training and evaluation) or training + evaluation == len(names)
+    return bool(_parts(names)) or all(name.lower() == _USERS or _is_only_part(name) for name in names)
 
 
-def _count(words: str, names: Iterable[str]) -> int:
-    """Count the names that consist of one of the words, and perhaps a number or a word such as ``set``."""
-    pattern = re.compile(rf"(?:{words})(?:[ _-]?(?:set|data|images?|img|\d+))*", re.IGNORECASE)
-    return sum(bool(pattern.fullmatch(name)) for name in names)
+def _is_only_part(name: str) -> bool:
+    found = part_name(name)
+    return bool(found.part) and not found.words
+
+
+def _parts(names: Collection[str]) -> dict[str, str]:
+    """Return the part of each folder of a level that is one. fedbus itself calls the part for training `users`."""
+    spelt = {name: TRAIN if name.lower() == _USERS else name for name in names}
+    if all(part_name(name).part != TRAIN for name in spelt.values()):
+        return {}
+    parts = {name: part for part, found in group_by_part(spelt.values()).items() for name in found if part != WHOLE}
+    return {name: parts[spelling] for name, spelling in spelt.items() if spelling in parts}
 
 
 def _is_plain(name: str) -> bool:

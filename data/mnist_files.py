@@ -8,7 +8,9 @@ from pathlib import Path
 from fedbus.data.dataset import ImageEntry
 from fedbus.data.errors import IdxError
 from fedbus.data.examples import Examples
+from fedbus.data.files import some_of
 from fedbus.data.idx import read_idx
+from fedbus.data.part_names import TEST, TRAIN
 
 _IMAGES = re.compile(r"(?P<start>.*)images(?P<rank>[-.]idx)3(?P<end>-ubyte(\.gz)?)")
 """Name of a file with images, such as train-images-idx3-ubyte.gz. Some copies have a dot before "idx"."""
@@ -19,14 +21,20 @@ def is_mnist_images(path: Path) -> bool:
     return _IMAGES.fullmatch(path.name) is not None and path.is_file()
 
 
-def find_splits(folder: Path) -> tuple[Path, Path] | None:
-    """Return the training and the test images of a folder, or `None` unless it has exactly one file of each."""
-    if not folder.is_dir():
-        return None
-    files = [path for path in folder.iterdir() if is_mnist_images(path)]
-    training = [path for path in files if "train" in path.name]
-    others = [path for path in files if path not in training]
-    return (training[0], others[0]) if len(training) == len(others) == 1 else None
+def read_mnist_folder(folder: Path) -> dict[str, Examples]:
+    """Return the training and the test images of a folder, by part. A file may be there packed and unpacked.
+
+    Raises IdxError if the folder has several datasets, as that of EMNIST does, and the errors of `read_mnist`.
+    """
+    files = {path.name.removesuffix(".gz"): path for path in sorted(filter(is_mnist_images, folder.iterdir()))}
+    training = [path for path in files.values() if "train" in path.name]
+    others = [path for path in files.values() if path not in training]
+    if len(training) > 1 or len(others) > 1:
+        raise IdxError(
+            f"{folder} has several datasets: {some_of(list(files))}",
+            hint="prepare one file of training images, and name that of its test images with --held-out",
+        )
+    return {part: read_mnist(paths[0]) for part, paths in ((TRAIN, training), (TEST, others)) if paths}
 
 
 def read_mnist(images: Path) -> Examples:

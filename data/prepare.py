@@ -160,7 +160,7 @@ def folder_sources(
         if len(kept) == len(files):
             raise PreparationError(f"{folder} has no folder {name} to leave out", hint="see --without")
         files = kept
-    roles = _roles([relative for relative, _, _ in files], classes_from, note)
+    roles = folder_roles([relative for relative, _, _ in files], classes_from, note)
     sources = []
     for relative, path, problem in files:
         label, user = roles[relative.parts[:-1]]
@@ -214,7 +214,9 @@ def _open_file(path: Path, problem: str) -> Iterator[Path | IO[bytes]]:
     yield path
 
 
-def _roles(files: Sequence[Path], classes_from: int | None, note: Callable[[str], object]) -> Mapping[Folders, Roles]:
+def folder_roles(
+    files: Sequence[Path], classes_from: int | None, note: Callable[[str], object]
+) -> Mapping[Folders, Roles]:
     """Return the classes and users of all folders that contain files."""
     suffixes = image_suffixes()
     images = Counter(file.parts[:-1] for file in files if file.suffix.lower() in suffixes)

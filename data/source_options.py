@@ -7,13 +7,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from fedbus.data.errors import PreparationError
 from fedbus.data.tables.notation import Decimal
 
 Gaps = Literal["skip", "fill"]
 Predict = Literal["classes", "quantity"]
 Dates = Literal["day-first", "month-first"]
+Split = Literal["by-user", "within-users"]
+ReadAs = Literal["table", "text"]
+LabelMarks = Literal["class", "gap"]
 Note = Callable[[str], object]
 """Takes a sentence about what was guessed, merged, skipped or left out."""
+TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")
+"""Options that have an effect on text files."""
+_ALWAYS = ("split", "read_as")
+"""Options that are allowed for every source."""
 
 
 @dataclass(frozen=True)
@@ -40,6 +48,9 @@ class SourceOptions:
         encoding: encoding of text files, such as cp1250.
         sheet: sheet of a spreadsheet.
         classes_from: level of the folders that are the classes of images. 1 is the level directly below the source.
+        read_as: whether a text file is a table or prose. By default, its ending and content decide.
+        label_marks: whether labels such as NA, - and ? are classes, or mean that a row has no label.
+        split: whether a held-out share consists of whole users. By default, it does if the data allow it.
     """
 
     label: str | None = None
@@ -59,6 +70,9 @@ class SourceOptions:
     encoding: str | None = None
     sheet: str | None = None
     classes_from: int | None = None
+    read_as: ReadAs | None = None
+    label_marks: LabelMarks | None = None
+    split: Split | None = None
 
     @property
     def day_first(self) -> bool | None:
@@ -70,3 +84,11 @@ class SourceOptions:
         """All names of columns among the options."""
         single = [name for name in (self.label, self.user, self.text) if name is not None]
         return (*single, *self.column, *self.without)
+
+    def reject_except(self, allowed: Sequence[str], source: str) -> None:
+        """Raise PreparationError if an option is set that has no effect on this kind of source."""
+        if unused := [name for name, value in vars(self).items() if value and name not in (*allowed, *_ALWAYS)]:
+            option = "user-pattern" if unused[0] == "speaker" else unused[0].replace("_", "-")
+            is_text = tuple(allowed) == TEXT_OPTIONS and self.column_names
+            hint = "if it has a table, add --read-as table" if is_text else "see fedbus data prepare --help"
+            raise PreparationError(f"--{option} does not apply to {source}", hint=hint)

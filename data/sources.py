@@ -2,42 +2,48 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
-from shlex import join
 
+from fedbus.data.array_files import array_format
+from fedbus.data.boxes import AS_CLASSES, WHOLE_IMAGES, box_format
+from fedbus.data.cifar_files import is_batch, read_cifar
 from fedbus.data.class_names import as_classes, unknown_classes
 from fedbus.data.earlier import Earlier
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples, with_classes
-from fedbus.data.files import AS_UTF8, ListedPath, files_below, some_of
+from fedbus.data.files import AS_UTF8, files_below, some_of
+from fedbus.data.folder_parts import read_folder
 from fedbus.data.hf_saved import image_sources, is_saved, read_saved
 from fedbus.data.image_files import open_upright
 from fedbus.data.labelled_texts import texts_to_classify, usual_length
 from fedbus.data.mnist_files import is_mnist_images, read_mnist
-from fedbus.data.named_images import file_column, named_images, table_of
-from fedbus.data.prepare import ImageSource, folder_sources
-from fedbus.data.source_options import Note, SourceOptions
+from fedbus.data.named_images import named_images
+from fedbus.data.part_names import WHOLE
+from fedbus.data.parts import Part, choose_parts, merge_parts
+from fedbus.data.prepare import ImageSource
+from fedbus.data.source_options import TEXT_OPTIONS, Note, SourceOptions
+from fedbus.data.splits import Splitter
 from fedbus.data.table_examples import (
     LabelledTexts,
     images_of,
     labels_of,
-    split_rows,
+    note_user_column,
+    split_examples,
     texts_of,
     users_of,
     vectors_like,
     vectors_of,
 )
-from fedbus.data.table_use import TableUse, find_use, possible_labels
-from fedbus.data.tables.content import Contents
-from fedbus.data.tables.files import has_table, read_table
-from fedbus.data.tables.folders import read_tables
-from fedbus.data.tables.label import usual_label
+from fedbus.data.table_or_text import is_read_as_table
+from fedbus.data.table_use import TableUse, find_use
+from fedbus.data.tables.files import read_table
 from fedbus.data.tables.marks import count_of
-from fedbus.data.tables.notation import Notation
+from fedbus.data.tables.named_arrays import array_parts
+from fedbus.data.tables.row_files import read_beside
 from fedbus.data.tables.table import Table
 from fedbus.data.texts import (
     PADDING,
@@ -59,29 +65,24 @@ Content = list[ImageSource] | Table | Texts | LabelledTexts | Examples
 
 _TABLE_OPTIONS = ("label", "user", "column", "without", "standardise", "gaps", "predict", "decimal", "dates")
 _READING = ("encoding", "sheet")
-_FOLDER_OPTIONS = ("classes_from", "without")
-_TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")
 _OPTIONS: dict[str, Sequence[str]] = {
     "rows": _TABLE_OPTIONS,
     "pixels": ("label", "user", "without"),
     "encoded": ("label", "user", "without"),
     "files": ("label", "user", "without"),
     "classified": ("text", "label", "user", "without", "tokenizer", "tokens"),
-    "continued": ("text", "user", "without", *_TEXT_OPTIONS[1:]),
+    "continued": ("text", "user", "without", *TEXT_OPTIONS[1:]),
 }
 """Options that have an effect, by what a table is for."""
-_ABOUT = ("readme", "license", "licence", "notice", "changelog")
-"""Beginnings of the names of files that describe a dataset, in lower case."""
 
 
-def read_source(
+def read_parts(
     source: Path, options: SourceOptions, *, leave_out: Path | None = None, note: Note = lambda sentence: None
-) -> list[ImageSource] | Table | Texts | Examples:
-    """Read a source and return images to prepare, a table, texts, or the images of an IDX file.
+) -> Mapping[str, Part]:
+    """Read a source and return its parts, such as those for training and test, or the whole as the only part.
 
-    A folder has a table if all its files are tables, text if they are text files, and images otherwise. Files below
-    `leave_out` are skipped. `note` is called with what was skipped in a folder of images, and with the classes if there
-    was a choice.
+    Files below `leave_out` are skipped. `note` is called with what was skipped in a folder, and with the classes of
+    images if there was a choice.
 
     Raises PreparationError if the format is unknown, or an option does not apply to it. Raises TableError or TextError
     if the source cannot be read, and SourceMissingError if that needs a package that is not installed.
@@ -89,40 +90,35 @@ def read_source(
     if is_saved(source):
         return read_saved(source)
     if source.is_dir():
-        # Each listing ends at the first file that does not fit, because a folder can have 100,000 images.
-        files = partial(files_below, source, leave_out=leave_out)
-        if not any(files()):
+        if not any(files_below(source, leave_out=leave_out)):
             raise PreparationError(f"{source} has no files", hint=f"use {SOURCES}")
-        if tables := _tables_in(files()):
-            return read_tables(
-                source,
-                tables,
-                encoding=options.encoding,
-                sheet=options.sheet,
-                decimal=options.decimal,
-                day_first=options.day_first,
-            )
-        if all(is_text(file.path) for file in files()):
-            _reject_options_except(_TEXT_OPTIONS, options, "a folder of text files")
-            return read_texts(
-                source, speaker=options.speaker, leave_out=leave_out, encoding=options.encoding, note=note
-            )
-        _reject_options_except(_FOLDER_OPTIONS, options, "a folder with files that are not text")
-        images = folder_sources(
-            source, leave_out=leave_out, classes_from=options.classes_from, without=options.without, note=note
-        )
-        if len({image.label for image in images} - {None}) < 2 and (labels := table_of(images, source)):
-            note(f"{labels} names these images; to use its labels, prepare it: {_command(labels, leave_out)}")
-        return images
+        return read_folder(source, options, leave_out=leave_out, note=note)
     if is_mnist_images(source):
-        _reject_options_except((), options, "an IDX file")
-        return read_mnist(source)
-    if source.is_file() and options.speaker is None and has_table(source):
-        return read_table(source, encoding=options.encoding, sheet=options.sheet)
+        options.reject_except((), "an IDX file")
+        return {WHOLE: read_mnist(source)}
+    if is_batch(source):
+        return read_cifar(source, options)
+    if options.label is None and (joined := read_beside(source, options)):
+        return joined
+    if array_format(source):
+        return array_parts(read_table(source), options)
+    if source.suffix != ".txt" and not (options.label or options.read_as) and (format_ := box_format(source)):
+        raise PreparationError(
+            f"{source} describes boxes in the format of {format_}, but {WHOLE_IMAGES}", hint=AS_CLASSES
+        )
+    if source.is_file() and is_read_as_table(source, options):
+        return {WHOLE: read_table(source, encoding=options.encoding, sheet=options.sheet)}
     if is_text(source):
-        _reject_options_except(_TEXT_OPTIONS, options, "a text file")
-        return read_texts(source, speaker=options.speaker, encoding=options.encoding, note=note)
+        options.reject_except(TEXT_OPTIONS, "a text file")
+        return {WHOLE: read_texts(source, speaker=options.speaker, encoding=options.encoding, note=note)}
     raise _unsupported(source)
+
+
+def read_source(
+    source: Path, options: SourceOptions, *, leave_out: Path | None = None, note: Note = lambda sentence: None
+) -> Part:
+    """Return all parts of a source together. The arguments and errors are those of `read_parts`."""
+    return merge_parts(source, read_parts(source, options, leave_out=leave_out, note=note), options, note)
 
 
 def read_sources(
@@ -132,21 +128,31 @@ def read_sources(
     *,
     leave_out: Path | None = None,
     has_schema: bool = False,
+    own_parts: bool = True,
     note: Note,
 ) -> list[Content]:
     """Read a source and, if there is one, that of the held-out examples. Both are taken for the same purpose.
 
+    Without `held_out`, a source that has its own parts for training and evaluation gives both. They are merged if
+    `own_parts` is false.
+
     A source can be a table in memory. With `has_schema`, the rows of tables become vectors, because they have the
     schema of an earlier table. `note` receives a sentence on each guess, and on data that are merged or left out.
 
-    Raises the errors of `read_source`, and QuestionError if it is unclear what a table is for.
+    Raises the errors of `read_parts`, and QuestionError if it is unclear what a table is for.
     """
     found: list[Content] = []
     use = TableUse("rows") if has_schema else None
-    for given in (source, held_out):
-        if given is None:
-            continue
-        content = given if isinstance(given, Table) else read_source(given, options, leave_out=leave_out, note=note)
+    contents: list[Part]
+    if held_out is None and own_parts and isinstance(source, Path):
+        contents = choose_parts(source, read_parts(source, options, leave_out=leave_out, note=note), options, note)
+    else:
+        contents = [
+            given if isinstance(given, Table) else read_source(given, options, leave_out=leave_out, note=note)
+            for given in (source, held_out)
+            if given is not None
+        ]
+    for content in contents:
         if isinstance(content, Table):
             for sentence in content.notes:
                 note(sentence)
@@ -154,8 +160,10 @@ def read_sources(
             path = Path(content.source)
             folder = path if path.is_dir() else path.parent
             use = use or find_use(content, options, folder, note=note)
-            _reject_options_except((*_OPTIONS[use.kind], *_READING), options, f"the table {content.source}")
-            found.append(_used(content, use, options, folder, note))
+            options.reject_except((*_OPTIONS[use.kind], *_READING), f"the table {content.source}")
+            if not found:
+                note_user_column(content, options, note)
+            found.append(_used(content, use, options, folder, note, is_first=not found))
         else:
             found.append(content)
     return found
@@ -179,7 +187,7 @@ def examples_of(
         content: a table, texts or images.
         options: the options given to `read_sources`.
         other: another source with the examples to hold out.
-        share: fraction of `content` to hold out instead: random rows of a table, or the end of each text.
+        share: fraction of `content` to hold out instead: whole users, or else random rows or the end of each text.
         classes: class names of an existing model, if the examples are for one.
         values: number of values that this model takes.
         like: an earlier dataset. The examples get its columns and classes, and those of other classes are skipped.
@@ -191,18 +199,17 @@ def examples_of(
             "one source has texts, the other a table or images", hint="hold out examples of the same kind"
         )
     contents = [content] if other is None else [content, other]
+    splitter = Splitter(share, seed, options.split, note)
     if isinstance(content, Table):
         schema = None if like is None else like.table
         if schema is None:
-            parts = vectors_of(content, options, share=share, seed=seed, classes=classes, values=values, note=note)
+            parts = vectors_of(content, options, splitter, classes=classes, values=values, note=note)
         else:
-            rows = vectors_like(content, schema, options, skip_unknown=True, note=note)
-            parts = [rows.at(part) for part in split_rows(len(rows), share, seed)]
-            parts[0] = replace(parts[0], skipped=rows.skipped)
+            parts = split_examples(vectors_like(content, schema, options, skip_unknown=True, note=note), splitter)
         if isinstance(other, Table) and parts[0].table is not None:
             parts.append(vectors_like(other, parts[0].table, options, skip_unknown=schema is not None, note=note))
     elif isinstance(content, Mapping):
-        parts = _continued([text for text in contents if isinstance(text, Mapping)], options, share)
+        parts = _continued([text for text in contents if isinstance(text, Mapping)], options, splitter)
     else:
         texts = [text for text in contents if isinstance(text, LabelledTexts)]
         parts = _classified(texts, options, note) or [part for part in contents if isinstance(part, Examples)]
@@ -210,19 +217,23 @@ def examples_of(
             classes = like.manifest.classes
             parts = [_in_classes(part, classes, note) for part in parts]
         first, *others = parts
-        parts = [first.at(part) for part in split_rows(len(first), share, seed)]
-        parts[0] = replace(parts[0], skipped=first.skipped)
+        parts = split_examples(first, splitter)
         parts += [part if classes else _in_classes(part, _labels(first), None) for part in others]
     return with_classes(parts, classes)
 
 
-def _continued(texts: Sequence[Texts], options: SourceOptions, share: float | None) -> list[Examples]:
+def _continued(texts: Sequence[Texts], options: SourceOptions, splitter: Splitter) -> list[Examples]:
     """Return windows of texts, of which a model learns to predict the next token."""
-    if share is not None:
-        texts = hold_out_ends(texts[0], share)
     tokenizer = open_tokenizer(options.tokenizer)
     tokens = options.tokens or TOKENS
     stride = options.stride or max(1, tokens // 8)
+    if splitter.share is not None:
+        whole = texts[0]
+        # A single text has no users to choose from, and need not be encoded for it.
+        sizes = {user: len(tokenizer.encode(text)) - tokens for user, text in whole.items() if len(whole) > 1}
+        held = splitter.held_out_users({user: Counter({None: size}) for user, size in sizes.items() if size > 0})
+        parts = [{user: text for user, text in whole.items() if (user in held) == is_held} for is_held in (False, True)]
+        texts = parts if held else hold_out_ends(whole, splitter.share)
     return [windows(text, tokenizer, tokens=tokens, stride=stride) for text in texts]
 
 
@@ -269,9 +280,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     return replace(replace(examples, entries=entries).at(kept), skipped=examples.skipped)
 
 
-def _used(
-    table: Table, use: TableUse, options: SourceOptions, folder: Path, note: Note
-) -> list[ImageSource] | Table | Texts | LabelledTexts | Examples:
+def _used(table: Table, use: TableUse, options: SourceOptions, folder: Path, note: Note, *, is_first: bool) -> Content:
     """Return what a table has for its use."""
     if use.kind == "rows":
         return replace(table, label=use.label)
@@ -279,7 +288,7 @@ def _used(
     if use.kind == "continued":
         return joined(table.texts(use.column, "--text"), users)
     labels = labels_of(table, use.label, note=note)
-    if use.label is not None:
+    if use.label is not None and is_first:
         note(f"the label is {use.label}, with {len({*labels} - {None})} classes")
     classes = table.classes.get(use.label or "")
     match use.kind:
@@ -290,35 +299,6 @@ def _used(
         case "encoded":
             return image_sources(table, use.column, labels=labels, users=users)
     return named_images(table, use.column, folder, labels=labels, users=users, without=options.without)
-
-
-def _tables_in(files: Iterable[ListedPath]) -> list[Path]:
-    """Return the tables among the files of a folder, if there is nothing else except texts about the dataset."""
-    tables = []
-    for path, _ in files:
-        if path.name.lower().startswith(_ABOUT):
-            continue
-        if not has_table(path):
-            return []
-        tables.append(path)
-    return tables
-
-
-def _command(labels: Path, out: Path | None) -> str:
-    """Return the command that prepares images with the labels of a table that names them."""
-    table = read_table(labels)
-    columns = [name for name in table.columns if name != file_column(table, labels.parent)]
-    label = usual_label(columns) or next(iter(possible_labels(Contents(table, Notation()), columns)), None)
-    options = {"-o": out, "--label": label}
-    given = [part for option, value in options.items() if value is not None for part in (option, str(value))]
-    return join(["fedbus", "data", "prepare", str(labels), *given])
-
-
-def _reject_options_except(allowed: Sequence[str], options: SourceOptions, source: str) -> None:
-    """Raise PreparationError if an option is set that has no effect on this kind of source."""
-    if unused := [name for name, value in vars(options).items() if value and name not in allowed]:
-        option = "user-pattern" if unused[0] == "speaker" else unused[0].replace("_", "-")
-        raise PreparationError(f"--{option} does not apply to {source}", hint="see fedbus data prepare --help")
 
 
 def _unsupported(source: Path) -> PreparationError:

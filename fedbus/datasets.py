@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 _SHOWN = 12
 """Classes, columns, notes and skipped rows that are printed. ``Dataset.summary`` has more."""
+_HELD_OUT_SHARE = 0.2
+"""Share of the examples that is kept for evaluation if the source has no part for it."""
 _INDENT = 10
 """Characters before the text of a printed line. The first line of each part has its name there."""
 _temporary = ExitStack()
@@ -89,7 +91,8 @@ def prepare(
     source: str | os.PathLike[str] | DataFrame,
     out: str | os.PathLike[str] | None = None,
     *,
-    held_out: float | str | os.PathLike[str] | DataFrame = 0.2,
+    held_out: float | str | os.PathLike[str] | DataFrame | None = None,
+    split: Literal["by-user", "within-users"] | None = None,
     label: str | None = None,
     user: str | None = None,
     column: Sequence[str] = (),
@@ -101,6 +104,8 @@ def prepare(
     dates: Literal["day-first", "month-first"] | None = None,
     encoding: str | None = None,
     sheet: str | None = None,
+    read_as: Literal["table", "text"] | None = None,
+    label_marks: Literal["class", "gap"] | None = None,
     classes_from: int | None = None,
     text: str | None = None,
     tokens: int | None = None,
@@ -117,7 +122,10 @@ def prepare(
     Args:
         source: A table (CSV, Excel, Parquet, JSON …), a data frame, a folder of images or texts, or a ZIP file.
         out: Folder for the datasets. By default, they are deleted when the program ends.
-        held_out: Examples for evaluation: a fraction of the source, or another source.
+        held_out: Examples for evaluation: a fraction of the source, or another source. By default, the source's own
+            test part, or else a fifth.
+        split: What a fraction holds out if the data name users: whole users, or some examples of every user. By
+            default, whole users if there are at least five.
         label: Column to predict.
         user: Column with the user of each row.
         column: The only columns with input values.
@@ -140,7 +148,10 @@ def prepare(
         dates=dates,
         encoding=encoding,
         sheet=sheet,
+        read_as=read_as,
+        label_marks=label_marks,
         classes_from=classes_from,
+        split=split,
         text=text,
         tokens=tokens,
         stride=stride,
@@ -154,7 +165,8 @@ def prepare(
         options=options,
         model=None if artifacts is None else Path(artifacts),
         like=like.folder / USERS if isinstance(like, Dataset) else None if like is None else Path(like),
-        held_out=held_out if isinstance(held_out, float) else _source(held_out),
+        held_out=held_out if held_out is None or isinstance(held_out, float) else _source(held_out),
+        default_share=_HELD_OUT_SHARE,
         seed=seed,
         licence=licence,
         for_new_model=True,

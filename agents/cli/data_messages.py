@@ -14,7 +14,7 @@ from fedbus.agents.run_control.data_preparation import Preparation, PreparedData
 from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.schemas.counting import number_of
 from fedbus.data.dataset import USERS, DatasetManifest
-from fedbus.data.files import EVALUATION, TRAINING, printable, some_of
+from fedbus.data.files import printable, some_of
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.tables.schema import QuantityLabel
 
@@ -78,14 +78,15 @@ def print_prepared(prepared: PreparedData) -> None:
         print_line(note)
 
 
-def suggest_training(request: Preparation, manifest: DatasetManifest, suitable: ImageFormat | None = None) -> None:
+def suggest_training(request: Preparation, prepared: PreparedData) -> None:
     """Print the command that trains on a dataset. If no examples are held out, first print the command that does that.
 
-    If images lost colours or pixels that a new model can use, that command also prepares them in the format `suitable`.
+    If images lost colours or pixels that a new model can use, that command also prepares them in a larger format.
 
     No training is suggested for data that fedbus suggests no model for: those with fewer than two classes, and texts
     for language models.
     """
+    manifest, suitable, is_divided = prepared.manifests[0], prepared.suitable, len(prepared.folders) > 1
     has_labels = any(entry.label is not None for entry in manifest.images)
     is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and has_labels
     if suitable is not None and manifest.image is not None:
@@ -93,13 +94,13 @@ def suggest_training(request: Preparation, manifest: DatasetManifest, suitable: 
             f"These images were reduced to {_described(manifest.image)}, as the default model takes them. To keep "
             f"{_described(suitable)} for a new model:"
         )
-        held_out = request.held_out or (HELD_OUT_SHARE if is_trainable else None)
+        held_out = request.held_out or (HELD_OUT_SHARE if is_trainable and not is_divided else None)
         print_line(f"  {prepare_command(replace(request, held_out=held_out, for_new_model=True))}")
     if not is_trainable:
         return
     if suitable is not None:
         print_line("Then train on them:")
-    elif request.held_out is None:
+    elif not is_divided:
         print_line("To train on these data, hold out examples for the evaluation:")
         print_line(f"  {prepare_command(replace(request, held_out=HELD_OUT_SHARE))}")
     else:
@@ -111,9 +112,9 @@ def _described(image: ImageFormat) -> str:
     return f"{image.width} x {image.height} {'grey pixels' if image.channels == 1 else 'pixels in colour'}"
 
 
-def suggest_build(request: Preparation) -> None:
+def suggest_build(request: Preparation, dataset: Path) -> None:
     """Print the commands that build a large model for the classes of images, and prepare the images for it."""
-    users = shlex.quote(str(request.out if request.held_out is None else request.out / USERS))
+    users = shlex.quote(str(dataset))
     print_line("To train a large model instead, build it for these classes, and prepare the images again for it:")
     print_line(f"  fedbus artifacts build --model {DEFAULT_MODEL} --train head --labels {users} -o {ARTIFACTS}")
     print_line(f"  {prepare_command(replace(request, model=Path(ARTIFACTS), for_new_model=False))}")
@@ -138,18 +139,6 @@ def prepare_command(request: Preparation) -> str:
             values = [value] if isinstance(value, str | int | float | Path) else value
             command += [part for one in values for part in (f"--{option}", str(one))]
     return shlex.join(command)
-
-
-def suggest_held_out(source: Path, out: Path, *, for_new_model: bool = False) -> None:
-    """If the source has folders for training and evaluation, print the command that keeps them separate."""
-    folders = {path.name.lower(): path for path in source.iterdir() if path.is_dir()} if source.is_dir() else {}
-    train, evaluation = ([folders[name] for name in names if name in folders] for names in (TRAINING, EVALUATION))
-    if train and evaluation:
-        separate = Preparation(train[0], out, held_out=evaluation[0], for_new_model=for_new_model)
-        print_line(
-            f"{train[0]} and {evaluation[0]} are merged into one dataset. To evaluate on the second one instead:"
-        )
-        print_line(f"  {prepare_command(separate)}")
 
 
 @contextmanager

@@ -14,7 +14,6 @@ from fedbus.agents.cli.data_messages import (
     print_prepared,
     progress_of_steps,
     suggest_build,
-    suggest_held_out,
     suggest_training,
 )
 from fedbus.agents.cli.settings import SampleSettings
@@ -22,7 +21,6 @@ from fedbus.agents.run_control.data_preparation import (
     Preparation,
     prepare_data,
     prepare_sources,
-    with_splits,
     write_parts,
 )
 from fedbus.agents.run_control.image_format import PHOTO_SIZE
@@ -32,8 +30,9 @@ from fedbus.data import json_files
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.fashion_mnist_source import DEFAULT_SOURCE
 from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
-from fedbus.data.source_options import Dates, Gaps, Predict, SourceOptions
+from fedbus.data.source_options import Dates, Gaps, LabelMarks, Predict, ReadAs, SourceOptions, Split
 from fedbus.data.sources import TOKENS
+from fedbus.data.splits import MIN_USERS
 from fedbus.data.tables.notation import Decimal
 
 PICTURES = "pictures"
@@ -62,6 +61,7 @@ HeldOut = Annotated[
         "--held-out",
         metavar="FRACTION|SOURCE",
         help="Examples for evaluation: a fraction of the source such as 0.1, or another source. "
+        "Default: the source's own test part, if it has one. "
         f"--out then gets two datasets, {USERS} and {HELD_OUT}.",
     ),
 ]
@@ -71,14 +71,21 @@ def prepare(
     source: Annotated[
         Path,
         typer.Argument(
-            help="Table (CSV, Excel, OpenDocument, JSON, Parquet, NPZ), folder of tables, folder of images, text file, "
-            "folder of texts, folder with the files of MNIST or a dataset like it, ZIP file of these, or folder "
-            "written by save_to_disk of the library datasets."
+            help="Table (CSV, Excel, OpenDocument, JSON, Parquet), arrays (NPZ, MATLAB, HDF5, PyTorch, "
+            "pickle), text file, folder of these or of images, folder with the files of MNIST or CIFAR, ZIP file of "
+            "these, or folder written by save_to_disk of the library datasets."
         ),
     ],
     out: Out,
     model: Model = None,
     held_out: HeldOut = None,
+    split: Annotated[
+        Split | None,
+        typer.Option(
+            help="What a fraction holds out if the data name users: whole users, or some examples of every user. "
+            f"Default: by-user with at least {MIN_USERS} users."
+        ),
+    ] = None,
     like: Annotated[
         Path | None,
         typer.Option(
@@ -118,7 +125,7 @@ def prepare(
     ] = None,
     user: Annotated[
         str | None,
-        typer.Option(help="Column with the user of each row, for the partition by-user.", rich_help_panel=_TABLES),
+        typer.Option(help="Column with the user of each row, such as the patient.", rich_help_panel=_TABLES),
     ] = None,
     column: Annotated[
         list[str] | None,
@@ -154,6 +161,17 @@ def prepare(
             help="Whether a model predicts one of several classes or a quantity. Default: the labels decide.",
             rich_help_panel=_TABLES,
         ),
+    ] = None,
+    label_marks: Annotated[
+        LabelMarks | None,
+        typer.Option(
+            help="Whether labels such as NA, - and ? are classes or gaps. Default: the other labels decide.",
+            rich_help_panel=_TABLES,
+        ),
+    ] = None,
+    read_as: Annotated[
+        ReadAs | None,
+        typer.Option(help="Whether a text file is a table or prose. Default: detected.", rich_help_panel=_TABLES),
     ] = None,
     decimal: Annotated[
         Decimal | None,
@@ -244,23 +262,22 @@ def prepare(
         dates=dates,
         encoding=encoding,
         sheet=sheet,
+        read_as=read_as,
+        label_marks=label_marks,
         classes_from=classes_from,
+        split=split,
     )
-    request = with_splits(
-        Preparation(
-            source,
-            out,
-            options,
-            model=model,
-            held_out=_fraction_or_source(held_out),
-            like=like,
-            seed=seed,
-            licence=licence,
-            for_new_model=for_new_model,
-        )
+    request = Preparation(
+        source,
+        out,
+        options,
+        model=model,
+        held_out=_fraction_or_source(held_out),
+        like=like,
+        seed=seed,
+        licence=licence,
+        for_new_model=for_new_model,
     )
-    if held_out is None:
-        suggest_held_out(source, out, for_new_model=for_new_model)
     with progress_of_steps() as show:
         prepared = prepare_data(request, progress=show)
     print_prepared(prepared)
@@ -269,7 +286,7 @@ def prepare(
         print_line("--for-new-model applies only to images, so it had no effect")
         request = replace(request, for_new_model=False)
     if model is None and like is None:
-        suggest_training(request, manifest, prepared.suitable)
+        suggest_training(request, prepared)
     if manifest.image is not None and model is None and like is None:
         if manifest.classes == model_input(DEFAULT_ARTIFACTS).classes:
             ignored = ", so its images have the format of this model in spite of --for-new-model"
@@ -278,7 +295,7 @@ def prepare(
                 f"another model, {'pass' if for_new_model else 'add'} --artifacts DIR"
             )
         elif len(manifest.classes) > 1:
-            suggest_build(request)
+            suggest_build(request, prepared.folders[0])
     if len(manifest.classes) < 2:
         print_line(f"training needs at least two classes; this dataset has {len(manifest.classes)}")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -10,7 +11,14 @@ from typing import NamedTuple
 import typer
 
 from fedbus.agents.cli.console import console, errors
-from fedbus.agents.cli.data_messages import HELD_OUT_SHARE, print_prepared, print_summary, progress_of_steps
+from fedbus.agents.cli.data_messages import (
+    HELD_OUT_SHARE,
+    prepare_command,
+    print_line,
+    print_prepared,
+    print_summary,
+    progress_of_steps,
+)
 from fedbus.agents.cli.long_running import INTERRUPTED, until_interrupted
 from fedbus.agents.cli.progress_bar import stages
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -55,7 +63,9 @@ def prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bo
         classes = _classes_of(source) if has_labels else None
         with stages() as stage:
             artifacts = pretrained_artifacts(model, classes, report=_print, stage=stage)
-    request = Preparation(source, out, model=artifacts, held_out=HELD_OUT_SHARE, seed=seed, for_new_model=model is None)
+    request = Preparation(
+        source, out, model=artifacts, default_share=HELD_OUT_SHARE, seed=seed, for_new_model=model is None
+    )
     with progress_of_steps() as show:
         prepared = prepare_data(request, progress=show)
     if has_labels:
@@ -63,6 +73,14 @@ def prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bo
     else:
         for manifest, folder in zip(prepared.manifests, prepared.folders, strict=True):
             print_summary(manifest, folder, with_labels=False)
+    if notes := [note for note in prepared.notes if "--split" in note or "--user " in note]:
+        for note in () if has_labels else notes:
+            print_line(note)
+        command = prepare_command(
+            replace(request, out=Path("DIR"), for_new_model=request.for_new_model and source.is_dir())
+        )
+        print_line(f"To change what is held out, add the option to this command, and use --data DIR/{USERS}:")
+        print_line(f"  {command}")
     return Prepared(out / USERS, artifacts)
 
 

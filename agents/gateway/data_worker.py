@@ -45,7 +45,7 @@ from fedbus.data.tables.files import has_table, read_table
 UNPACKED = "unpacked"
 """Folder of the files of a ZIP archive, until all of them are unpacked."""
 HELD_OUT_SHARE = 0.2
-"""Share of the examples that is kept for evaluation. Every run needs some."""
+"""Share of the examples that is kept for evaluation if the source has no part for it. Every run needs some."""
 REPORT_S = 0.2
 """Seconds between two reports of progress, so that the gateway does not read thousands of them."""
 NICENESS = 10
@@ -100,7 +100,7 @@ def prepare(request: Request, report: Callable[[Report], None]) -> None:
         out,
         options,
         model=pretrained,
-        held_out=HELD_OUT_SHARE,
+        default_share=HELD_OUT_SHARE,
         name=request.name,
         for_new_model=pretrained is None,
     )

@@ -19,14 +19,14 @@ from fedbus.data.class_names import unknown_classes
 from fedbus.data.dataset import HELD_OUT, USERS, DatasetManifest, remove_dataset
 from fedbus.data.earlier import Earlier, read_earlier
 from fedbus.data.errors import ImageFileError, PreparationError
-from fedbus.data.examples import Examples, shuffled_indices, split_indices, standardise, write_examples
+from fedbus.data.examples import Examples, standardise, write_examples
 from fedbus.data.files import some_of
 from fedbus.data.image_files import Resizing, read_image
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.mnist_files import find_splits
 from fedbus.data.prepare import ImageSource, Target, labelled_as, prepare
 from fedbus.data.source_options import Note, SourceOptions
 from fedbus.data.sources import examples_of, read_sources
+from fedbus.data.splits import Splitter, note_common_users
 from fedbus.data.table_examples import LabelledTexts
 from fedbus.data.tables.table import Table
 from fedbus.data.texts import Texts
@@ -49,7 +49,7 @@ class Preparation:
         out: folder for the dataset, or with `held_out` for the two datasets `users` and `held_out`.
         options: how to read the source.
         model: folder of the model to train. It sets the format of the examples and the classes.
-        held_out: examples for evaluation: a fraction of the source, or another source.
+        held_out: examples for evaluation: a fraction of the source (see `fedbus.data.splits`), or another source.
         like: an earlier dataset, or the file schema.json of one. The new dataset gets its format, columns, classes and
             scaling.
         seed: random seed for the order of the examples and the choice of held-out ones.
@@ -58,6 +58,7 @@ class Preparation:
         for_new_model: the images are for a model that is built for them. They then have a format that suits them
             (`fedbus.agents.run_control.image_format`), unless the default model knows their classes. Without it, and
             without `model` and `like`, they have the format of the default model, except if they are oblong.
+        default_share: fraction to hold out without `held_out`, unless the source has its own part for evaluation.
     """
 
     source: Path | Table
@@ -70,6 +71,7 @@ class Preparation:
     licence: str = "unknown"
     name: str = ""
     for_new_model: bool = False
+    default_share: float | None = None
 
 
 @dataclass(frozen=True)
@@ -99,14 +101,7 @@ def prepare_data(request: Preparation, *, progress: Progress = lambda label, don
             source = _unpack(source, stack, progress)
         if isinstance(held_out, Path) and is_archive(held_out):
             held_out = _unpack(held_out, stack, progress)
-        return _prepare(with_splits(replace(request, source=source, held_out=held_out, name=name)), progress)
-
-
-def with_splits(request: Preparation) -> Preparation:
-    """Hold out the test images of a folder that has the files of MNIST or a dataset like it, unless asked otherwise."""
-    if request.held_out is not None or isinstance(request.source, Table) or not (found := find_splits(request.source)):
-        return request
-    return replace(request, source=found[0], held_out=found[1], name=request.name or request.source.absolute().name)
+        return _prepare(replace(request, source=source, held_out=held_out, name=name), progress)
 
 
 def _unpack(archive: Path, stack: ExitStack, progress: Progress) -> Path:
@@ -122,6 +117,8 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
         raise PreparationError(
             "an earlier dataset decides on the classes and the scaling", hint="use --like without --artifacts"
         )
+    if request.options.split is not None and share is None and (other is not None or request.default_share is None):
+        raise PreparationError("--split applies only to a held-out fraction", hint="use it with --held-out 0.2")
     notes: dict[str, None] = {}
     contents = read_sources(
         request.source,
@@ -129,16 +126,22 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
         request.options,
         leave_out=request.out,
         has_schema=earlier is not None and earlier.table is not None,
+        own_parts=share is None and request.options.split is None,
         note=notes.setdefault,
     )
+    if share is None and len(contents) == 1:
+        share = request.default_share
     images = [content for content in contents if isinstance(content, list)]
     if len(images) == len(contents):
-        prepared = _prepare_images(request, images, share, earlier, progress)
+        prepared = _prepare_images(request, images, share, earlier, progress, notes.setdefault)
     elif images:
         raise PreparationError("--held-out and the source must both be images, or both be tables or texts")
     else:
         examples = [content for content in contents if not isinstance(content, list)]
         prepared = _prepare_examples(request, examples, share, earlier, notes.setdefault)
+    if len(contents) > 1:
+        training, held_out = ((entry.user for entry in manifest.images) for manifest in prepared.manifests)
+        note_common_users(training, held_out, notes.setdefault)
     return replace(prepared, notes=(*notes, *prepared.notes))
 
 
@@ -228,6 +231,7 @@ def _prepare_images(
     share: float | None,
     earlier: Earlier | None,
     progress: Progress,
+    note: Note,
 ) -> PreparedData:
     """Prepare images for users and, if requested, for evaluation with the same classes."""
     sources, second = contents[0], contents[1] if len(contents) > 1 else None
@@ -256,12 +260,11 @@ def _prepare_images(
             grey_range=earlier.manifest.grey_range,
         )
     if second is not None and target.classes is None:
-        second = _in_users_classes(sources, second, str(request.held_out))
-    if share is None:
-        sources = [sources[index] for index in shuffled_indices(len(sources), seed=request.seed)]
-    else:
-        kept, held_out = split_indices(len(sources), share, seed=request.seed)
-        sources, second = [sources[index] for index in kept], [sources[index] for index in held_out]
+        second = _in_users_classes(sources, second, str(request.held_out or f"the held-out part of {name}"))
+    splitter = Splitter(share, request.seed, request.options.split, note)
+    indices = splitter.indices([source.user for source in sources], [source.label for source in sources])
+    sources, *drawn = [[sources[index] for index in part] for part in indices]
+    second = drawn[0] if drawn else second
     if second is None:
         manifest, notes = _write_images(sources, out, target, progress)
         return PreparedData((out,), (manifest,), (*notes, *_remove_earlier(out, both=False)), suitable)

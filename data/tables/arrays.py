@@ -1,43 +1,16 @@
-"""Read tables whose columns are arrays: NPZ files of numpy, and Parquet files."""
+"""Read Parquet files, whose columns are arrays."""
 
 from __future__ import annotations
 
 import json
-import zipfile
-import zlib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
-
-import numpy as np
 
 from fedbus.bus.process.installation import install_command
 from fedbus.data.errors import SourceMissingError, TableError
 from fedbus.data.tables.marks import is_index
 from fedbus.data.tables.table import Table, as_column
-
-_BROKEN_ZIPS = (zipfile.BadZipFile, zlib.error, NotImplementedError, RuntimeError)
-"""Exceptions of Python's zipfile for archives that are damaged, encrypted or compressed by an unknown method."""
-
-
-def read_npz(path: Path) -> Table:
-    """Return the arrays of an NPZ file as columns. Raise TableError if it is malformed or has Python objects."""
-    try:
-        with path.open("rb") as stream, np.load(stream, allow_pickle=False) as content:
-            columns = {name: np.asarray(content[name]) for name in content.files}
-    except (*_BROKEN_ZIPS, OSError, ValueError, TypeError, EOFError, MemoryError) as error:
-        raise TableError(
-            f"cannot read {path}: {error}", hint="write it with numpy.savez(FILE, x=..., y=...)"
-        ) from error
-    # Text is stored as Python strings, as other formats return it.
-    return Table(
-        str(path),
-        {
-            name: column.astype(object) if column.dtype.kind == "U" else column
-            for name, column in columns.items()
-            if column.ndim
-        },
-    )
 
 
 def read_parquet(path: Path) -> Table:

@@ -6,10 +6,11 @@ import zipfile
 from pathlib import Path
 from typing import Literal
 
+from fedbus.data.array_files import array_format, read_arrays
 from fedbus.data.chats import is_chat
 from fedbus.data.encodings import decode
 from fedbus.data.errors import TableError
-from fedbus.data.tables.arrays import read_npz, read_parquet
+from fedbus.data.tables.arrays import read_parquet
 from fedbus.data.tables.csv_files import read_delimited
 from fedbus.data.tables.dialect import is_table
 from fedbus.data.tables.json_tables import read_json
@@ -26,7 +27,7 @@ MAX_BYTES = 1 << 30
 """Maximum bytes of a text file with a table. Preparing a CSV file takes about 20 times as much memory, and a
 JSON file about 10 times."""
 
-_Format = Literal["npz", "parquet", "spreadsheet", "text"]
+_Format = Literal["arrays", "parquet", "spreadsheet", "text"]
 
 
 def has_table(path: Path) -> bool:
@@ -70,8 +71,8 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
     except OSError as error:
         raise TableError(f"cannot read {path}: {error.strerror}") from error
     match format_:
-        case "npz":
-            return read_npz(path)
+        case "arrays":
+            return Table(str(path), read_arrays(path))
         case "parquet":
             return unpack_lists(read_parquet(path))
         case "spreadsheet":
@@ -95,8 +96,8 @@ def _format(path: Path) -> _Format:
         return "parquet"
     if start == b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1":
         return "spreadsheet"
-    if path.suffix.lower() == ".npz":
-        return "npz"
+    if array_format(path):
+        return "arrays"
     if start.startswith(b"PK\x03\x04"):
         try:
             with zipfile.ZipFile(path) as archive:

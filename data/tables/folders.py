@@ -2,45 +2,62 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.array_files import array_format
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.files import EVALUATION, TRAINING, some_of
+from fedbus.data.files import some_of
+from fedbus.data.part_names import TRAIN, WHOLE, part_name
+from fedbus.data.source_options import SourceOptions
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.dates import days_as_dates
 from fedbus.data.tables.files import read_table
+from fedbus.data.tables.named_arrays import arranged
 from fedbus.data.tables.notation import Decimal, Notation, find_notation
 from fedbus.data.tables.table import Table, join_columns
 
 FILE = "file"
 """Name of the column with the name of each row's file."""
+_SHARD = re.compile(r"\d+-of-\d+")
+"""Mark in the names of the files of a table that was cut by size, as on the Hugging Face hub."""
 
 
-def read_tables(
-    folder: Path,
-    files: Sequence[Path],
-    *,
-    encoding: str | None = None,
-    sheet: str | None = None,
-    decimal: Decimal | None = None,
-    day_first: bool | None = None,
-) -> Table:
-    """Return the rows of all files below a folder as one table. Columns that only some files have are left out.
+def read_tables(folder: Path, files: Sequence[Path], options: SourceOptions, *, is_part: bool = False) -> Table:
+    """Return the rows of files below a folder as one table. Columns that only some files have are left out.
 
-    Unless the format names the users, a column with the file of each row does. The options are those of `read_table`
-    and `find_notation`.
+    Unless the format names the users, a column with the file of each row does. With `is_part`, the files are one part
+    of a dataset, and the name of a user does not mention it: ``train/anna.csv`` and ``test/anna.csv`` have one user.
 
     Raises TableError if a file cannot be read, or if the files have too few columns in common.
     """
-    _check_parts(files)
-    tables = {path.relative_to(folder).as_posix(): read_table(path, encoding=encoding, sheet=sheet) for path in files}
-    tables = _in_one_notation(tables, decimal, day_first)
+    tables = {path.relative_to(folder).as_posix(): _read(path, options) for path in files}
+    table = join_tables(str(folder), tables, options)
+    if len(tables) == 1 or table.user is not None or all(map(_SHARD.search, tables)):
+        return table
+    user = FILE if FILE not in table.columns else f"{FILE} name"
+    names = [name.rpartition(".")[0] or name for name in tables]
+    names = [part_name(name).rest or name for name in names] if is_part else names
+    users = np.repeat(np.array(names, object), [len(table) for table in tables.values()])
+    return replace(table.with_columns({**table.columns, user: users}), user=user).noting(
+        f"{folder} has {len(tables)} tables with the same columns, and each file has the rows of one user"
+    )
+
+
+def join_tables(source: str, tables: Mapping[str, Table], options: SourceOptions) -> Table:
+    """Return the rows of tables, by the names of their files, as one table with the columns that all of them have.
+
+    Raises TableError if these are too few.
+    """
+    if len(tables) > 1:
+        tables = _in_one_notation(tables, options.decimal, options.day_first)
     first, *others = tables.values()
     if not others:
         return first
@@ -48,40 +65,38 @@ def read_tables(
     every = dict.fromkeys(name for table in tables.values() for name in table.columns)
     if len(common) < 2 or 2 * len(common) < len(every):
         raise TableError(
-            f"{folder} has {len(tables)} tables with different columns: {some_of(list(tables))}",
+            f"{source} has {len(tables)} tables with different columns: {some_of(list(tables))}",
             hint="prepare each one alone, or give the tables the same columns",
         )
     notes = [f"{name}: {note}" for name, table in tables.items() for note in table.notes]
     if only := [name for name in every if name not in common]:
         notes.append(f"only some of the {len(tables)} tables have the columns {some_of(only)}, so they are left out")
-    columns = {name: join_columns([table.columns[name] for table in tables.values()]) for name in common}
-    user = first.user if all(table.user == first.user for table in others) else None
-    if user is None:
-        user = FILE if FILE not in columns else f"{FILE} name"
-        names = [name.rpartition(".")[0] or name for name in tables]
-        columns[user] = np.repeat(np.array(names, object), [len(table) for table in tables.values()])
-        notes.append(f"{folder} has {len(tables)} tables with the same columns, and each file has the rows of one user")
     return Table(
-        str(folder),
-        columns,
+        source,
+        {name: join_columns([table.columns[name] for table in tables.values()]) for name in common},
         numbers=np.concatenate([table.row_numbers for table in tables.values()]),
-        files=[name for name, table in tables.items() for _ in range(len(table))],
-        user=user,
+        files=[file for name, table in tables.items() for file in table.files or [name] * len(table)],
+        classes=first.classes if all(table.classes == first.classes for table in others) else {},
+        label=first.label if first.label in common else None,
+        user=first.user if all(table.user == first.user for table in others) else None,
         nameless=first.nameless,
+        numbered=first.numbered,
+        nominal=first.nominal,
         commas=all(table.commas for table in tables.values()),
         notes=tuple(notes),
     )
 
 
-def _check_parts(files: Sequence[Path]) -> None:
-    """Raise TableError if one file is for training and another one for evaluation. They do not belong to users."""
-    parts = {path.stem.lower(): path for path in files}
-    training, evaluation = ([parts[name] for name in names if name in parts] for names in (TRAINING, EVALUATION))
-    if training and evaluation:
-        raise TableError(
-            f"{training[0]} and {evaluation[0]} are parts of one dataset",
-            hint=f"prepare them together: fedbus data prepare {training[0]} --held-out {evaluation[0]} -o DIR",
-        )
+def _read(path: Path, options: SourceOptions) -> Table:
+    table = read_table(path, encoding=options.encoding, sheet=options.sheet)
+    if not array_format(path):
+        return table
+    # The arrays in the file of a part may repeat its name, as train_set_x does.
+    part = part_name(path.name).part
+    names = [found.rest if part and (found := part_name(name)).part == part else name for name in table.columns]
+    if len(set(names)) == len(names):
+        table = table.with_columns(dict(zip(names, table.columns.values(), strict=True)))
+    return arranged(table, options, needs_label=part in (WHOLE, TRAIN))
 
 
 def _in_one_notation(tables: Mapping[str, Table], decimal: Decimal | None, day_first: bool | None) -> dict[str, Table]:

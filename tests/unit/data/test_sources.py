@@ -42,9 +42,9 @@ def test_images_saved_by_datasets_become_sources_with_class_and_owner() -> None:
         assert content.read(4) == b"\x89PNG"
 
 
-def test_the_error_for_a_saved_dataset_with_several_splits_lists_them() -> None:
-    with pytest.raises(TableError, match="several splits: train, test"):
-        read_source(SAVED / "pictures", SourceOptions())
+def test_the_test_split_of_a_saved_dataset_is_held_out() -> None:
+    parts: Any = read_sources(SAVED / "pictures", None, SourceOptions(), note=lambda sentence: None)
+    assert [[image.label for image in part] for part in parts] == [["dog", "cat", "cat"], ["dog"]]
 
 
 def test_vectors_texts_and_arrays_saved_by_datasets_are_read() -> None:

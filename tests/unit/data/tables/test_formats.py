@@ -11,9 +11,9 @@ import numpy as np
 import polars
 import pytest
 
+from fedbus.data.array_files import read_arrays
 from fedbus.data.errors import SourceMissingError, TableError
 from fedbus.data.examples import Examples, write_examples
-from fedbus.data.tables.arrays import read_npz
 from fedbus.data.tables.files import read_table
 from tests.unit.data.tables.prepared import prepared
 
@@ -88,9 +88,9 @@ def test_a_folder_of_tables_has_the_rows_of_each_user(tmp_path: Path) -> None:
 def test_files_for_training_and_evaluation_are_no_users(tmp_path: Path) -> None:
     for name in ("train", "test"):
         (tmp_path / f"{name}.csv").write_text("a,label\n1,x\n2,y\n")
-    with pytest.raises(TableError, match=r"train\.csv and .*test\.csv are parts of one dataset") as caught:
-        prepared(tmp_path, tmp_path)
-    assert "--held-out" in caught.value.hint
+    found = prepared(tmp_path, tmp_path)
+    assert found.held_out is not None
+    assert [entry.user for entry in (*found.users.entries, *found.held_out.entries)] == [None] * 4
 
 
 def test_a_spreadsheet_is_read_with_its_types(tmp_path: Path) -> None:
@@ -204,16 +204,16 @@ def test_malformed_npz_files_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(TableError, match="x has 3 rows, y has 2"):
         prepared(path, tmp_path)
     np.savez(path, x=np.zeros((3, 2)), y=np.zeros((3, 2)))
-    with pytest.raises(TableError, match=r"y has \(2,\) values in each row"):
+    with pytest.raises(TableError, match="y has 2 values for each example"):
         prepared(path, tmp_path)
     np.savez(path, x=np.array([{}], object), y=np.zeros(1))
     with pytest.raises(TableError, match="cannot read"):
-        read_npz(path)
+        read_arrays(path)
     np.save(tmp_path / "y.npy", np.zeros(3))
     for content in (b"PK\x03\x04 broken", b"", (tmp_path / "y.npy").read_bytes()):
         path.write_bytes(content)
         with pytest.raises(TableError, match="cannot read"):
-            read_npz(path)
+            read_arrays(path)
 
 
 def test_the_parts_of_a_sample_have_equal_forms(tmp_path: Path) -> None:

@@ -1,0 +1,99 @@
+"""Choose the parts for training and for evaluation of a source that brings its own, or merge them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from fedbus.data.errors import PreparationError
+from fedbus.data.examples import Examples
+from fedbus.data.part_names import TEST, TRAIN, VALIDATION, WHOLE
+from fedbus.data.prepare import ImageSource
+from fedbus.data.source_options import Note, SourceOptions
+from fedbus.data.tables.folders import join_tables
+from fedbus.data.tables.label import usual_label
+from fedbus.data.tables.marks import folded
+from fedbus.data.tables.table import Table
+from fedbus.data.texts import Texts
+
+Part = list[ImageSource] | Table | Texts | Examples
+"""Images to prepare, a table, texts, or the images of an IDX file."""
+
+
+def choose_parts(source: Path, parts: Mapping[str, Part], options: SourceOptions, note: Note) -> list[Part]:
+    """Return the part for training, followed by the test part, or else the validation part, if it has labels.
+
+    `note` receives a sentence on the choice, and one on each part that is not used.
+    """
+    if len(parts) == 1 or TRAIN not in parts:
+        return [merge_parts(source, parts, options)]
+    held_out = next(iter(_evaluable(source, parts, options, note)), None)
+    if held_out is None:
+        return [parts[TRAIN]]
+    unused = "; its validation part is not used" if held_out == TEST and VALIDATION in parts else ""
+    note(
+        f"{source} has its own parts: its training part is for the users, and its {held_out} part is held out{unused}; "
+        "--held-out FRACTION merges the parts and divides them anew"
+    )
+    if isinstance(others := parts.get(WHOLE), list):
+        note(f"files outside these parts are not used: {len(others)}, such as {others[0].name}")
+    return [parts[TRAIN], parts[held_out]]
+
+
+def merge_parts(
+    source: Path, parts: Mapping[str, Part], options: SourceOptions, note: Note = lambda sentence: None
+) -> Part:
+    """Return the examples of all parts together. Tables without the labels of the training part are left out."""
+    if isinstance(parts.get(TRAIN), Table):
+        parts = {name: parts[name] for name in (TRAIN, *_evaluable(source, parts, options, note))}
+    first, *others = parts.values()
+    if not others:
+        return first
+    note(f"the parts of {source} are merged; without --held-out, its own part for evaluation is held out")
+    if isinstance(first, Table):
+        return join_tables(str(source), {name: p for name, p in parts.items() if isinstance(p, Table)}, options)
+    if isinstance(first, list):
+        images = [image for part in parts.values() if isinstance(part, list) for image in part]
+        return sorted(images, key=lambda image: _listing_order(image.name))
+    if isinstance(first, Examples):
+        arrays = [part for part in parts.values() if isinstance(part, Examples)]
+        if len({part.form for part in arrays}) > 1:
+            raise PreparationError(f"the parts of {source} have images of different sizes")
+        entries = [entry for part in arrays for entry in part.entries]
+        return replace(first, values=np.concatenate([part.values for part in arrays]), entries=entries)
+    return dict(sorted(item for part in parts.values() if isinstance(part, Mapping) for item in part.items()))
+
+
+def _listing_order(name: str) -> tuple[list[str], str]:
+    """Return the key that sorts images as `files_below` does, so that a seed chooses the same ones with any parts."""
+    *folders, file = name.split("/")
+    return folders, file
+
+
+def _evaluable(source: Path, parts: Mapping[str, Part], options: SourceOptions, note: Note) -> list[str]:
+    """Return the parts with which a model can be evaluated. Competitions publish their test part without labels."""
+    lacks = {name: _lack(parts[TRAIN], parts[name], options) for name in (TEST, VALIDATION) if name in parts}
+    for name, lack in lacks.items():
+        if lack:
+            note(f"the {name} part of {source} is not used, because it has no {lack}")
+    return [name for name, lack in lacks.items() if not lack]
+
+
+def _lack(training: Part, other: Part, options: SourceOptions) -> str:
+    """Return what a part lacks for an evaluation, or an empty text."""
+    if isinstance(training, list) and isinstance(other, list):
+        known, found = ({folded(image.label) for image in part if image.label} for part in (training, other))
+        return "folders for the classes" if known and known.isdisjoint(found) else ""
+    if isinstance(training, Table) and isinstance(other, Table):
+        training = training.naming(options.column_names)
+        other = other.naming(training.columns)
+        label = options.label or training.label or usual_label(training.columns)
+        if label in other.columns and other.columns[label].ndim == 1 and not any(other.texts(label, "--label")):
+            return "labels"
+        needed = [label] if label in training.columns else list(training.columns)
+        missing = [name for name in needed if name not in (*other.columns, training.user, *options.without)]
+        return f"column {missing[0]}" if missing else ""
+    return ""
