@@ -66,28 +66,6 @@ class Examples:
         return replace(self, values=self.values[chosen], entries=entries, skipped=())
 
 
-def split_indices(count: int, share: float, *, seed: int) -> tuple[list[int], list[int]]:
-    """Draw a random `share` of `count` examples to hold out. Return the indices of the others and of the held-out ones.
-
-    Both lists are shuffled and have at least one index. Raises PreparationError if `count` is less than two.
-    """
-    if count < 2:
-        raise PreparationError(f"{count} examples cannot be split")
-    drawn = min(max(round(count * share), 1), count - 1)
-    order = shuffled_indices(count, seed=seed)
-    return order[drawn:], order[:drawn]
-
-
-def shuffled_indices(count: int, *, seed: int) -> list[int]:
-    """Return the shuffled indices of `count` examples.
-
-    Image folders and many tables are sorted by class. Without shuffling, most users that get consecutive examples
-    would have a single class.
-    """
-    order: list[int] = np.random.default_rng(seed).permutation(count).tolist()
-    return order
-
-
 def standardise(parts: Sequence[Examples], scaling: Scaling | None = None) -> list[Examples]:
     """Standardise vectors: subtract the mean and divide by the standard deviation of each value over the first part.
 

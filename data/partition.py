@@ -255,7 +255,8 @@ def _limit(owned: Partition, users: int, per_user: int, things: str) -> Partitio
     """Return the examples of the first users, at most `per_user` each. `things` names what the dataset has per user."""
     if len(owned) < users:
         raise PartitionError(
-            f"the dataset has {things} for {len(owned)} users, not {users}", hint=f"--users {len(owned)} fits"
+            f"the dataset has {things} for {len(owned)} users, not {users}",
+            hint=f"--users {len(owned)} fits; to train held-out users too, prepare with --split within-users",
         )
     return [examples[:per_user] for examples in owned[:users]]
 

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from shlex import quote
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.dataset import MAX_ID, ImageEntry
 from fedbus.data.errors import TableError
-from fedbus.data.examples import Examples, shuffled_indices, split_indices
+from fedbus.data.examples import Examples
 from fedbus.data.files import some_of
 from fedbus.data.source_options import Note, SourceOptions
+from fedbus.data.splits import MIN_USERS, Splitter
 from fedbus.data.table_rows import TableRows, infer_rows, read_rows
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.infer import NOT_CHOSEN, NOT_WANTED
@@ -20,6 +23,12 @@ from fedbus.data.tables.label import level_name, merged_labels, nearest_levels
 from fedbus.data.tables.marks import count_of
 from fedbus.data.tables.schema import CategoryColumn, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table
+
+_PERSON = re.compile(
+    r"(patient|subject|participant|person|user|speaker|writer|author|customer|client)[\W_]*(id|no|nr|number|name|code)?\W*",
+    re.IGNORECASE,
+)
+"""Names of columns that usually identify persons."""
 
 
 @dataclass(frozen=True)
@@ -36,17 +45,20 @@ class LabelledTexts:
     classes: tuple[str, ...] | None = None
 
 
-def split_rows(count: int, share: float | None, seed: int) -> tuple[list[int], ...]:
-    """Return the shuffled indices of rows: those of users, followed by those of a held-out share if there is one."""
-    return (shuffled_indices(count, seed=seed),) if share is None else split_indices(count, share, seed=seed)
+def split_examples(examples: Examples, splitter: Splitter) -> list[Examples]:
+    """Return the shuffled examples of the users, followed by the held-out ones if the splitter has a share."""
+    entries = examples.entries
+    is_quantity = examples.table is not None and isinstance(examples.table.label, QuantityLabel)
+    labels = [None if is_quantity else entry.label for entry in entries]
+    first, *others = map(examples.at, splitter.indices([entry.user for entry in entries], labels))
+    return [replace(first, skipped=examples.skipped), *others]
 
 
 def vectors_of(
     table: Table,
     options: SourceOptions,
+    splitter: Splitter,
     *,
-    share: float | None = None,
-    seed: int = 0,
     classes: Sequence[str] | None = None,
     values: int | None = None,
     note: Note,
@@ -57,18 +69,19 @@ def vectors_of(
     receives a sentence on each guess, and on skipped data.
     """
     details: list[str] = []
-    schema, rows = infer_rows(
-        table,
-        options,
-        users=lambda count: split_rows(count, share, seed)[0],
-        classes=classes,
-        values=values,
-        note=details.append,
-    )
+    indices: list[list[int]] = []
+
+    def split(rows: TableRows) -> list[int]:
+        usable, users = rows.usable.tolist(), users_of(rows.table, options.user)
+        labels = [None if isinstance(rows.labels, np.ndarray) else rows.labels[row] for row in usable]
+        indices.extend(replace(splitter, note=details.append).indices([users[row] for row in usable], labels))
+        return indices[0]
+
+    schema, rows = infer_rows(table, options, users=split, classes=classes, values=values, note=details.append)
     _describe(schema, note)
     for sentence in details:
         note(sentence)
-    parts = [_vectors(rows, schema, rows.usable[part]) for part in split_rows(len(rows.usable), share, seed)]
+    parts = [_vectors(rows, schema, rows.usable[part]) for part in indices]
     return [replace(parts[0], skipped=rows.skipped), *parts[1:]]
 
 
@@ -141,6 +154,20 @@ def users_of(table: Table, user: str | None) -> list[str | None]:
     if user is None:
         return [None] * len(table)
     return [None if name is None else name[:MAX_ID] for name in table.texts(user, "--user")]
+
+
+def note_user_column(table: Table, options: SourceOptions, note: Note) -> None:
+    """Note if no users are known, but the name of a column suggests that it has persons with several rows each."""
+    if options.user or table.user:
+        return
+    for name, column in table.columns.items():
+        if _PERSON.fullmatch(name) and column.ndim == 1 and name not in (options.label, options.text):
+            persons = len({*table.texts(name, "--user")} - {None})
+            if MIN_USERS <= persons <= len(table) / 2:
+                note(
+                    f"{name} seems to name {persons:,} persons, whose rows can be in both training and evaluation; to "
+                    f"hold out whole persons, add --user {quote(name)}"
+                )
 
 
 def _vectors(rows: TableRows, schema: TableSchema, indices: NDArray[np.int64]) -> Examples:

@@ -11,14 +11,14 @@ from typing import Any, NamedTuple, get_args
 import typer
 from pydantic import ValidationError
 
-from fedbus.agents.cli.console import console
+from fedbus.agents.cli.console import console, print_notice
 from fedbus.agents.cli.options import CLIP_TO_MEDIAN, DATA, LABEL_MODEL
 from fedbus.agents.cli.progress_bar import stages
 from fedbus.agents.core.rounds.settings import check_settings, with_defaults
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.models import shutdown_notice
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.run_control.data_defaults import artifacts_for, partition_for
+from fedbus.agents.run_control.data_defaults import BY_USER, artifacts_for, partition_for, users_in, without_held_out
 from fedbus.agents.run_control.model_defaults import defaults_of, describe_defaults, strategy_for
 from fedbus.agents.run_control.run_file import config_value, with_absolute_model
 from fedbus.agents.run_control.run_models import BEST, RoundChoice
@@ -38,6 +38,7 @@ from fedbus.agents.schemas.run_config import (
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import load_dataset
+from fedbus.data.splits import note_common_users
 
 LABELLERS = ("truth", "recorded", "openai", "model")
 
@@ -68,8 +69,17 @@ def fit_to_data(
         return options
     given = {name: value if is_given(context, name) else None for name, value in options._asdict().items()}
     dataset = load_dataset(data, verify=False).manifest
+    if (held_out := context.params.get("held_out")) and (owners := users_in(dataset)):
+        note_common_users(owners, users_in(load_dataset(Path(held_out), verify=False).manifest), print_notice)
     if given["users"] != 0:
         chosen = partition_for(dataset, users=given["users"], examples=given["examples"], partition=given["partition"])
+        if chosen.partition in (BY_USER, "by-folder"):
+            chosen = chosen._replace(users=without_held_out(asked := chosen.users, dataset, data))
+            if chosen.users < asked:
+                print_notice(
+                    f"{chosen.users} users train instead of {asked}, because the others are held out; to train all, "
+                    "prepare the data with --split within-users"
+                )
         if chosen != options[1:]:
             console.print(f"{data} has {number_of(len(dataset.images), 'examples')}: {chosen}", soft_wrap=True)
             options = options._replace(**chosen._asdict())

@@ -11,6 +11,7 @@ from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import Dataset
 from fedbus.data.files import some_of
+from fedbus.data.splits import BY_CHANCE
 from fedbus.data.tables.marks import short
 from fedbus.data.tables.schema import (
     CategoryColumn,
@@ -24,8 +25,6 @@ from fedbus.data.tables.schema import (
 
 _NAMED = 3
 """Maximum number of classes, categories or columns that an error message lists. ImageNet has a thousand classes."""
-_BY_CHANCE = 2
-"""Largest number of examples of a class that a random split may hold out completely, so that no user has any."""
 
 
 class DataMismatchError(FedbusError):
@@ -152,7 +151,7 @@ def check_labelled(dataset: Dataset, folder: Path, indices: Iterable[int], purpo
 def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evaluated_on: Path) -> None:
     """Check that the users have examples of the held-out classes. The model cannot learn the others.
 
-    The usual cause is a class with two spellings. A class with at most ``_BY_CHANCE`` held-out examples is accepted,
+    The usual cause is a class with two spellings. A class with at most ``BY_CHANCE`` held-out examples is accepted,
     unless the users know none of the held-out classes.
 
     Datasets with unlabelled users' examples are not checked, since any class can occur among them. Neither are language
@@ -169,7 +168,7 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
     unknown = sorted(evaluated.keys() - trained)
     if None in trained or not unknown:
         return
-    if len(unknown) < len(evaluated) and max(evaluated[name] for name in unknown) <= _BY_CHANCE:
+    if len(unknown) < len(evaluated) and max(evaluated[name] for name in unknown) <= BY_CHANCE:
         return
     known = [name for name in users.classes if name in trained]
     raise DataMismatchError(

@@ -17,7 +17,7 @@ from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.artifacts.quantities import quantity_of
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
-from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, load_dataset
+from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, load_dataset, read_manifest
 
 DEFAULT_USERS, DEFAULT_EXAMPLES = 100, 20
 """Number of users and examples per user if the dataset is large enough."""
@@ -55,6 +55,19 @@ def partition_for(
     examples = examples or min(DEFAULT_EXAMPLES, max(1, total // (users or FEW_USERS)))
     users = users or min(DEFAULT_USERS, max(1, total // examples))
     return UserExamples(users, examples, partition or RunSources.partition)
+
+
+def users_in(dataset: DatasetManifest) -> set[str]:
+    """Return the users that a dataset names."""
+    return {entry.user for entry in dataset.images if entry.user is not None}
+
+
+def without_held_out(users: int, dataset: DatasetManifest, data: Path) -> int:
+    """Return the number of users who can train, if ``users`` also counts those held out beside ``data``."""
+    owners, beside = users_in(dataset), RunSources(users=data).evaluated_on / MANIFEST_NAME
+    if 0 < len(owners) < users and beside.is_file() and users <= len(owners | users_in(read_manifest(beside))):
+        return len(owners)
+    return users
 
 
 def artifacts_for(data: Path, *, report: Callable[[str], None], stage: Callable[[str], None] = lambda _: None) -> Path:

@@ -55,6 +55,7 @@ from fedbus.data.image_files import Resizing, open_upright, read_image
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.json_files import import_sources
 from fedbus.data.source_options import SourceOptions
+from fedbus.data.splits import Splitter
 from fedbus.data.table_examples import vectors_of
 from fedbus.data.tables.files import read_table
 from fedbus.data.tables.table import Table
@@ -274,7 +275,7 @@ def _npz(data: bytes) -> None:
 
 
 def _rows(table: Table) -> None:
-    (examples,) = vectors_of(table, SourceOptions(), note=str)
+    (examples,) = vectors_of(table, SourceOptions(), Splitter(), note=str)
     assert len(examples.values) == len(examples) > 0
     assert np.isfinite(examples.values).all()
 

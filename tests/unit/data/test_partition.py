@@ -256,7 +256,7 @@ def test_by_folder_gives_each_user_the_first_images_of_a_folder_of_any_size() ->
     assert partition(dataset, 2, 1_000, "by-folder", seed=0) == [[0, 1, 2], [3]]
     with pytest.raises(PartitionError, match="the dataset has folders for 3 users, not 4") as caught:
         partition(dataset, 4, 3, "by-folder", seed=0)
-    assert caught.value.hint == "--users 3 fits"
+    assert caught.value.hint.startswith("--users 3 fits; ")
 
 
 @pytest.mark.parametrize("scheme", ["dirichlet:0.3", "pathological:2"])

@@ -1,0 +1,217 @@
+"""Decide which examples are held out: those of whole users if the data name users, and else random ones.
+
+A model that has trained on a person recognises other examples of this person. An evaluation on these examples does not
+show how the model does for new persons.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from fedbus.data.errors import PreparationError
+from fedbus.data.files import some_of
+from fedbus.data.source_options import Note, Split
+
+MIN_USERS = 5
+"""Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
+BY_CHANCE = 2
+"""Largest number of examples of a class that a split may hold out completely, so that no user has any."""
+_DRAWS = 20
+"""Most random choices of users that are tried. The first one that has all classes and the right size is taken."""
+_NEAR = 0.2
+"""Largest relative difference between the wanted and the actual number of held-out examples that counts as right."""
+_TOO_GOOD = "so the evaluation can be much better than it would be for new users"
+
+Owner = str | int
+"""The name of a user, or the index of an example without a user."""
+Counts = Counter[str | None]
+"""Number of examples of each class. None stands for examples whose class does not matter, such as quantities."""
+
+
+@dataclass(frozen=True)
+class Splitter:
+    """Splits examples into those of the users and held-out ones. The same arguments give the same parts.
+
+    Attributes:
+        share: fraction of the examples to hold out, or None to hold out nothing.
+        split: whether to hold out whole users. By default, they are held out if the data allow it.
+        note: receives a sentence on the held-out users, or on users who are in both parts.
+    """
+
+    share: float | None = None
+    seed: int = 0
+    split: Split | None = None
+    note: Note = lambda sentence: None
+
+    def indices(self, users: Sequence[str | None], labels: Sequence[str | None]) -> tuple[list[int], ...]:
+        """Return the shuffled indices of the examples for training, followed by the held-out ones if there is a share.
+
+        `users` and `labels` have the user and the class of each example. No part is empty. Raises PreparationError if
+        there are fewer than two examples, or if `split` asks for whole users and none can be held out.
+        """
+        # Image folders and many tables are sorted by class. Unshuffled, most users would get a single class.
+        order: list[int] = np.random.default_rng(self.seed).permutation(len(users)).tolist()
+        if self.share is None:
+            return (order,)
+        if len(order) < 2:
+            raise PreparationError(f"{len(order)} examples cannot be split")
+        owners = owners_of(users) if any(users) else []
+        if held := self.held_out_users(counts_of(owners, labels) if owners else {}):
+            return [at for at in order if owners[at] not in held], [at for at in order if owners[at] in held]
+        drawn = min(max(round(len(order) * self.share), 1), len(order) - 1)
+        return order[drawn:], order[:drawn]
+
+    def held_out_users(self, counts: Mapping[Owner, Counts]) -> set[Owner]:
+        """Return the users to hold out. Return an empty set if the examples of each user are to be split instead.
+
+        Raises PreparationError if `split` asks for whole users and none can be held out.
+        """
+        users = sum(isinstance(owner, str) for owner in counts)
+        if self.share is None or (users < 2 and self.split != "by-user"):
+            return set()
+        if users < 2:
+            raise PreparationError(
+                f"--split by-user needs at least two users, and the data name {users or 'none'}",
+                hint="name the column with the users: --user COLUMN; or give each user a file or a folder",
+            )
+        both = f"the same users are in both parts, {_TOO_GOOD}"
+        if self.split == "within-users":
+            self.note(f"{both}; --split by-user holds out whole users")
+        elif self.split is None and users < MIN_USERS:
+            self.note(f"there are only {users} users, and {both}; --split by-user holds out whole users anyway")
+        elif held := _choose(counts, self.share, self.seed):
+            self._describe(counts, held, users)
+            return held
+        else:
+            problem = "no user can be held out, because each one is the only user with some class"
+            if self.split == "by-user":
+                raise PreparationError(problem, hint="check --label and --user, or use --split within-users")
+            self.note(f"{problem}; as with --split within-users, {both}")
+        return set()
+
+    def _describe(self, counts: Mapping[Owner, Counts], held: set[Owner], users: int) -> None:
+        names = sorted(owner for owner in held if isinstance(owner, str))
+        totals, found = total_of(counts.values()), total_of(counts[owner] for owner in held)
+        self.note(
+            f"held out {len(names):,} of {users:,} users with all their examples, {found.total() / totals.total():.0%} "
+            f"of the data: {some_of(names) or 'none'}; --split within-users holds out examples of every user instead"
+        )
+        if missing := sorted(label for label in totals.keys() - found.keys() if label is not None):
+            self.note(f"too few users have these classes to hold out one of them: {some_of(missing)}")
+        if len(counts) > users:
+            self.note(f"examples without a user ({len(counts) - users:,}) were split at random")
+
+
+def note_common_users(training: Iterable[str | None], held_out: Iterable[str | None], note: Note) -> None:
+    """Note if a separate source of held-out examples has users of the training data."""
+    evaluated = {user for user in held_out if user is not None}
+    if common := sorted(evaluated.intersection(training)):
+        note(
+            f"the same users are in both parts ({len(common):,} of {len(evaluated):,} held-out users: "
+            f"{some_of(common)}), {_TOO_GOOD}; to hold out whole users, prepare all examples as one source with "
+            "--held-out 0.2 --split by-user"
+        )
+
+
+def owners_of(users: Iterable[str | None]) -> list[Owner]:
+    """Return the owner of each example. An example without a user counts as a user of its own."""
+    return [user or index for index, user in enumerate(users)]
+
+
+def counts_of(owners: Iterable[Owner], labels: Iterable[str | None]) -> dict[Owner, Counts]:
+    """Count the examples of each owner by class. A few classes that are too rare to be in both parts count as None."""
+    labels = list(labels)
+    totals = Counter(labels)
+    rare = {label for label, count in totals.items() if count <= BY_CHANCE}
+    if 2 * sum(totals[label] for label in rare) > len(labels):
+        rare = set()
+    counts: defaultdict[Owner, Counts] = defaultdict(Counter)
+    for owner, label in zip(owners, labels, strict=True):
+        counts[owner][None if label in rare else label] += 1
+    return dict(counts)
+
+
+def total_of(counts: Iterable[Counts]) -> Counts:
+    """Add up the counts of several owners."""
+    total: Counts = Counter()
+    for each in counts:
+        total.update(each)
+    return total
+
+
+def folds_of(counts: Mapping[Owner, Counts], folds: int, seed: int) -> list[set[Owner]]:
+    """Divide the owners into `folds` groups with similar numbers of examples of each class.
+
+    No group is empty if there are enough owners. The largest owners are placed first, each into the group that has the
+    smallest share of its classes.
+    """
+    totals = total_of(counts.values())
+    column = {label: index for index, label in enumerate(totals)}
+    shares, sizes = np.zeros((folds, len(totals))), np.zeros(folds)
+    groups: list[set[Owner]] = [set() for _ in range(folds)]
+    for owner in sorted(_shuffled(counts, np.random.default_rng(seed)), key=lambda owner: -counts[owner].total()):
+        at, own = [column[label] for label in counts[owner]], np.array(list(counts[owner].values()))
+        fold = int(np.lexsort((sizes, shares[:, at] @ own))[0])
+        shares[fold, at] += own / [totals[label] for label in counts[owner]]
+        sizes[fold] += own.sum()
+        groups[fold].add(owner)
+    return groups
+
+
+def _choose(counts: Mapping[Owner, Counts], share: float, seed: int) -> set[Owner]:
+    """Return random owners who have about `share` of each class, or none if each has a class alone."""
+    totals, generator = total_of(counts.values()), np.random.default_rng(seed)
+    draws: list[tuple[int, float, set[Owner]]] = []
+    for _ in range(_DRAWS):
+        held, found = _draw(_shuffled(counts, generator), counts, totals, share)
+        missing = len(totals.keys() - found.keys() - {None})
+        distance = abs(found.total() / (share * totals.total()) - 1)
+        if not held or (not missing and distance <= _NEAR):
+            return held
+        draws.append((missing, distance, held))
+    return min(draws, key=lambda draw: draw[:2])[2]
+
+
+def _draw(
+    order: Sequence[Owner], counts: Mapping[Owner, Counts], totals: Counts, share: float
+) -> tuple[set[Owner], Counts]:
+    """Take owners in this order as long as they improve the held-out part. Return them and their counts."""
+    held: set[Owner] = set()
+    found: Counts = Counter()
+    wanted, most = share * totals.total(), (1 + share) / 2
+    classes = totals.keys() - {None}
+
+    def take(is_wanted: Callable[[Counts], bool], *, limit: float = most) -> None:
+        """Take the owners that are wanted, if less than `limit` of each class is then held out."""
+        for owner in order:
+            own = counts[owner]
+            if owner in held or not is_wanted(own) or found.total() + own.total() >= limit * totals.total():
+                continue
+            if all(found[label] + count < limit * totals[label] for label, count in own.items() if label is not None):
+                held.add(owner)
+                found.update(own)
+
+    def evens_classes(own: Counts) -> bool:
+        # The squared differences from the wanted counts become smaller, each divided by the size of its class.
+        return sum(count * ((found[label] + count / 2) / totals[label] - share) for label, count in own.items()) < 0
+
+    def adds_class(own: Counts) -> bool:
+        return any(label in classes and label not in found for label in own)
+
+    take(evens_classes)
+    take(lambda own: adds_class(own) and found.total() + own.total() <= 2 * wanted)
+    take(lambda own: found.total() + own.total() / 2 < wanted)
+    # An evaluation needs an example, and two classes, even if the held-out part becomes large.
+    for limit in (most, 1):
+        take(lambda own: not held or (adds_class(own) and len(found.keys() & classes) < 2), limit=limit)
+    return held, found
+
+
+def _shuffled(owners: Iterable[Owner], generator: np.random.Generator) -> list[Owner]:
+    """Return the owners in a random order that does not depend on the order of the rows."""
+    known = sorted(owners, key=repr)
+    return [known[index] for index in generator.permutation(len(known))]

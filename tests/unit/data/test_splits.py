@@ -1,0 +1,182 @@
+"""Holding out whole users."""
+
+from collections import Counter
+
+import numpy as np
+import pytest
+
+import fedbus
+from fedbus.agents.run_control.data_defaults import users_in, without_held_out
+from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
+from fedbus.data.dataset import load_dataset
+from fedbus.data.errors import PreparationError
+from fedbus.data.source_options import SourceOptions
+from fedbus.data.splits import Splitter, counts_of, folds_of
+from tests.unit.data.pictures import picture, save
+
+PATIENTS = [(f"patient{number}", ("no", "yes")[number % 2]) for number in range(10)]
+
+
+def split(people, share=0.2, seed=0, how=None):
+    """Split examples that are given as (user, class, number). Return the pairs of both parts, and the notes."""
+    pairs = [(user, label) for user, label, count in people for _ in range(count)]
+    notes = []
+    parts = Splitter(share, seed, how, notes.append).indices(*zip(*pairs, strict=True))
+    assert sorted(parts[0] + parts[1]) == list(range(len(pairs)))
+    return [pairs[at] for at in parts[0]], [pairs[at] for at in parts[1]], " ".join(notes)
+
+
+def users(pairs):
+    return {user for user, _ in pairs}
+
+
+def test_both_parts_of_a_split_have_at_least_one_example():
+    for share in (0.001, 0.999):
+        assert [len(part) for part in split([(None, "a", 2)], share)[:2]] == [1, 1]
+    with pytest.raises(PreparationError, match="cannot be split"):
+        split([(None, "a", 1)])
+
+
+def test_held_out_users_have_the_share_of_each_class_and_depend_on_the_seed():
+    people = [(f"p{number}", "ill" if number < 10 else "well", 20) for number in range(60)]
+    chosen = set()
+    for seed in range(5):
+        training, held_out, notes = split(people, seed=seed)
+        assert not users(training) & users(held_out)
+        assert Counter(label for _, label in held_out) == {"ill": 40, "well": 200}
+        assert "held out 12 of 60 users with all their examples, 20% of the data" in notes
+        chosen.add(frozenset(users(held_out)))
+    assert len(chosen) == 5
+    assert users(split(people[::-1], seed=4)[1]) == users(held_out)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_user_with_most_of_the_data_trains(seed):
+    people = [(f"p{n}", label, 900 if n == 0 else 5) for n in range(6) for label in "ab"]
+    training, held_out, notes = split(people, seed=seed)
+    assert "p0" in users(training) - users(held_out)
+    assert "3% of the data" in notes
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_five_users_with_one_class_each_give_both_classes_to_both_parts(seed):
+    for part in split([(*patient, 10) for patient in PATIENTS[:5]], 0.1, seed)[:2]:
+        assert {label for _, label in part} == {"no", "yes"}
+
+
+def test_the_only_user_of_a_class_trains():
+    training, _, notes = split([*((*patient, 10) for patient in PATIENTS), ("single", "rare", 10)])
+    assert ("single", "rare") in training
+    assert "too few users have these classes to hold out one of them: rare" in notes
+
+
+def test_users_who_are_the_classes_stay_in_both_parts():
+    people = [(f"p{number}", f"face{number}", 30) for number in range(6)]
+    training, held_out, notes = split(people)
+    assert users(held_out) <= users(training)
+    assert "each one is the only user with some class" in notes
+    with pytest.raises(PreparationError, match="no user can be held out"):
+        split(people, how="by-user")
+
+
+def test_four_users_are_held_out_whole_only_on_request():
+    people = [(user, label, 20) for user in "abcd" for label in "xy"]
+    _, held_out, notes = split(people)
+    assert users(held_out) == set("abcd")
+    assert "only 4 users, and the same users are in both parts" in notes
+    assert "--split by-user" in notes
+    assert len(users(split(people, how="by-user")[1])) == 1
+    with pytest.raises(PreparationError, match="needs at least two users"):
+        split([(None, "a", 9)], how="by-user")
+
+
+def test_folds_have_each_user_once_and_equal_classes():
+    counts = counts_of(*zip(*(PATIENTS * 3), strict=True))
+    folds = folds_of(counts, 5, seed=0)
+    assert [sorted(dict(PATIENTS)[user] for user in fold) for fold in folds] == [["no", "yes"]] * 5
+    assert set().union(*folds) == set(dict(PATIENTS))
+    assert [len(fold) for fold in folds_of(counts, 10, seed=0)] == [1] * 10
+
+
+def table(path, header, row, patients=PATIENTS):
+    path.parent.mkdir(exist_ok=True)
+    lines = [row(user, label, 7 * at + int(user[-1]) ** 2) for user, label in patients for at in range(6)]
+    path.write_text("\n".join([header, *lines]) + "\n")
+    return path
+
+
+def rows(folder):
+    source = table(folder / "t.csv", "patient,size,ill", lambda user, label, value: f"{user},{value}.5,{label}")
+    return source, {"label": "ill", "user": "patient"}
+
+
+def quantities(folder):
+    source = table(folder / "t.csv", "patient,size,dose", lambda user, _, value: f"{user},{value % 9}.5,{value}.25")
+    return source, {"label": "dose", "user": "patient", "predict": "quantity"}
+
+
+def tables(folder):
+    for patient in PATIENTS:
+        table(folder / "in" / f"{patient[0]}.csv", "size,ill", lambda _, label, value: f"{value}.5,{label}", [patient])
+    return folder / "in", {"label": "ill"}
+
+
+def photos(folder):
+    for user, label in PATIENTS:
+        for at in range(6):
+            save(picture(at), folder / "in" / label / user / f"{at}.png")
+    return folder / "in", {}
+
+
+def named_photos(folder):
+    photos(folder)
+    named = table(
+        folder / "t.csv", "who,file,ill", lambda user, label, value: f"{user},in/{label}/{user}/0.png,{label}"
+    )
+    lines = named.read_text().splitlines()
+    named.write_text("\n".join(line.replace("0.png", f"{at % 6}.png") for at, line in enumerate(lines)))
+    return named, {"label": "ill", "user": "who"}
+
+
+def texts(folder):
+    source = table(folder / "t.csv", "who,note,ill", lambda user, label, value: f"{user},feels like {value},{label}")
+    return source, {"label": "ill", "user": "who", "text": "note"}
+
+
+def speakers(folder):
+    source = table(folder / "play.txt", "", lambda user, _, value: f"{user}:\nI have said this {value} times before.")
+    return source, {"user_pattern": "(patient.):", "tokens": 8}
+
+
+@pytest.mark.parametrize("write", [rows, quantities, tables, photos, named_photos, texts, speakers])
+def test_every_source_with_users_holds_out_whole_ones(write, tmp_path):
+    source, options = write(tmp_path)
+    data = fedbus.prepare(source, tmp_path / "out", **options)
+    training, held_out = (load_dataset(data.folder / part).manifest for part in ("users", "held_out"))
+    assert (len(users_in(training)), len(users_in(held_out) - users_in(training))) == (8, 2)
+    assert "held out 2 of 10 users" in repr(data)
+    assert [without_held_out(asked, training, data.folder / "users") for asked in (7, 10, 11)] == [7, 8, 11]
+
+    data = fedbus.prepare(source, tmp_path / "out", split="within-users", **options)
+    training, held_out = (load_dataset(data.folder / part).manifest for part in ("users", "held_out"))
+    assert len(users_in(training) & users_in(held_out)) > 2
+    assert "the same users are in both parts" in repr(data)
+
+
+def test_only_the_training_users_decide_the_scaling(tmp_path):
+    source, options = rows(tmp_path)
+    data = fedbus.prepare(source, tmp_path / "out", **options)
+    values = load_dataset(data.folder / "users").examples
+    assert np.allclose([values.mean(), values.std()], [0, 1], atol=1e-5)
+
+
+def test_a_separate_source_with_the_same_users_is_reported(tmp_path):
+    source, options = rows(tmp_path)
+    assert "10 of 10 held-out users" in repr(fedbus.prepare(source, tmp_path / "out", held_out=source, **options))
+    with pytest.raises(PreparationError, match="--split applies only to a held-out fraction"):
+        prepare_data(Preparation(source, tmp_path / "out", SourceOptions(split="by-user")))
+
+
+def test_a_column_of_persons_is_pointed_out(tmp_path):
+    source, _ = rows(tmp_path)
+    assert "to hold out whole persons, add --user patient" in repr(fedbus.prepare(source, tmp_path / "o", label="ill"))
