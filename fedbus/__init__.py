@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from fedbus.artifacts.declared_inputs import Images, Text, Vectors
     from fedbus.artifacts.user_model import Model
     from fedbus.bus.errors import FedbusError
+    from fedbus.cross_validation import CrossValidation, cross_validate
     from fedbus.datasets import Dataset, SuggestedModel, prepare
     from fedbus.experiments import Comparison, Sweep, compare, sweep
     from fedbus.recordings import Recording, load_recording, recording, replay
@@ -60,6 +61,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Comparison",
+    "CrossValidation",
     "Dataset",
     "Difference",
     "Event",
@@ -82,6 +84,7 @@ __all__ = [
     "__version__",
     "compare",
     "connect",
+    "cross_validate",
     "events",
     "load_recording",
     "local",
@@ -101,6 +104,7 @@ _MODULES = {
     "fedbus.artifacts.declared_inputs": ("Images", "Text", "Vectors"),
     "fedbus.artifacts.user_model": ("Model",),
     "fedbus.bus.errors": ("FedbusError",),
+    "fedbus.cross_validation": ("CrossValidation", "cross_validate"),
     "fedbus.datasets": ("Dataset", "SuggestedModel", "prepare"),
     "fedbus.experiments": ("Comparison", "Sweep", "compare", "sweep"),
     "fedbus.session": ("Fedbus", "Run", "connect", "local"),

@@ -176,8 +176,8 @@ def sweep(
     measure, note = choose_measure(metric, [user_models(planned.runs)])
     if note and watch is not None:
         watch(note)
-    progress = _simulated(planned.runs_by_seed, out, workers, watch)
-    return Sweep(SweepResults(planned, progress.scores), _problems(progress), measure)
+    progress = simulated_runs(planned.runs_by_seed, out, workers, watch)
+    return Sweep(SweepResults(planned, progress.scores), problems_of(progress), measure)
 
 
 def compare(
@@ -231,15 +231,15 @@ def compare(
     measure, note = comparisons.measure_for(metric, *sides)
     for line in filter(None, (differences, note)):
         (watch or _ignore)(line)
-    progress = _simulated(comparisons.runs_of(*sides), out, workers, watch)
+    progress = simulated_runs(comparisons.runs_of(*sides), out, workers, watch)
     pairs = comparisons.pairs_of(*sides, progress.scores, measure)
     if not pairs:
         reasons = [comparisons.why_no_pairs(*sides, progress.scores), *progress.problems.values()]
         raise RunFailedError("; a run failed: ".join(reasons[:2]))
-    return Comparison(comparisons.Comparison(*sides, pairs, measure, detect), _problems(progress))
+    return Comparison(comparisons.Comparison(*sides, pairs, measure, detect), problems_of(progress))
 
 
-def _simulated(
+def simulated_runs(
     runs: Sequence[PlannedRun], out: str | os.PathLike[str] | None, workers: int | None, watch: Watch | None
 ) -> ExperimentProgress:
     """Simulate the runs, and return their scores and problems.
@@ -249,7 +249,7 @@ def _simulated(
     """
     if out is None:
         with temporary_folder("experiment") as folder:
-            return _simulated(runs, folder, workers, watch)
+            return simulated_runs(runs, folder, workers, watch)
     progress = ExperimentProgress(runs)
     for step in simulate_runs(runs, RunRecordings(Path(out) / RUNS), workers):
         progress.apply(step)
@@ -260,7 +260,7 @@ def _simulated(
     return progress
 
 
-def _problems(progress: ExperimentProgress) -> dict[str, str]:
+def problems_of(progress: ExperimentProgress) -> dict[str, str]:
     """Return why runs failed, by their names."""
     names = {run.digest: run.name for run in progress.runs}
     return {names[digest]: why for digest, why in progress.problems.items()}

@@ -19,6 +19,7 @@ COMMANDS = {
         "sweep": "fedbus.agents.cli.sweep:sweep",
         "fork": "fedbus.agents.cli.fork:fork",
         "compare": "fedbus.agents.cli.compare:compare",
+        "cross-validate": "fedbus.agents.cli.cross_validate:cross_validate",
         "up": "fedbus.agents.cli.serve:up",
         "broker": "fedbus.agents.cli.serve:broker",
         "site": "fedbus.agents.cli.site:app",

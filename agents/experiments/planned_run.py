@@ -75,10 +75,15 @@ def plan_run(content: Mapping[str, Any], folder: Path, label: str = "") -> Plann
     file = run_of(settings, folder)
     if not isinstance(file.sources, RunSources):
         raise RunFileError("an experiment needs files with data and model", hint="replace [objects] by [sources]")
-    check_settings(file.config)
-    digest = _digest(file.config, file.sources, devices)
-    check_model(file.config, file.sources)
-    return PlannedRun(label, file.config, file.sources, devices, digest)
+    return checked_run(label, file.config, file.sources, devices)
+
+
+def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str) -> PlannedRun:
+    """Return the run with this config and these sources. Raise FedbusError if they do not fit each other."""
+    check_settings(config)
+    digest = _digest(config, sources, devices)
+    check_model(config, sources)
+    return PlannedRun(label, config, sources, devices, digest)
 
 
 def with_seed(run: PlannedRun, seed: int) -> PlannedRun:
