@@ -16,6 +16,7 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATIO
 from transformers.utils import cached_file
 from transformers.utils.logging import disable_progress_bar
 
+from fedbus.data.encodings import read_text
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.hub import loading
 from fedbus.artifacts.manifest import DEFAULT_KIND
@@ -257,7 +258,7 @@ def json_file(source: str, name: str) -> dict[str, Any]:
     if path is None:
         return {}
     try:
-        content = json.loads(path.read_text(encoding="utf-8"))
+        content = json.loads(read_text(path))
     except (ValueError, RecursionError) as error:
         raise ExportError(f"{name} of {source!r} is not JSON: {error}") from error
     if not isinstance(content, dict):
@@ -287,5 +288,5 @@ def optional_file(source: str, name: str) -> Path | None:
 def card_licence(source: str) -> str:
     """Return the licence in the front matter of a model card, or "unknown"."""
     card = optional_file(source, "README.md")
-    match = _CARD_LICENCE.search(card.read_text(encoding="utf-8")) if card else None
+    match = _CARD_LICENCE.search(read_text(card)) if card else None
     return match.group(1) if match else "unknown"

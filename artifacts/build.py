@@ -40,7 +40,7 @@ from fedbus.artifacts.options import BuildOptions, check_options, options_for
 from fedbus.artifacts.outputs import OutputForm, takes_logits
 from fedbus.artifacts.progress import repeating
 from fedbus.artifacts.quantities import standardised_levels
-from fedbus.artifacts.step.build import describe_norms, estimate_memory, split_model, write_step
+from fedbus.artifacts.step.build import Parts, describe_norms, estimate_memory, split_model, write_step
 from fedbus.artifacts.step.first_step import check_first_step, find_weak_spots
 from fedbus.artifacts.step.float16 import write_float16
 from fedbus.artifacts.step.losses import prepare_loss
@@ -62,6 +62,8 @@ _PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "onnxruntim
 _PARITY_EXAMPLES = 5
 # Number of random examples on which a float16 or int8 backbone is compared with the float32 one.
 _COMPARED_EXAMPLES = 32
+# Number of trained operators from which on a build announces that it takes minutes.
+_MANY_OPERATORS = 1000
 
 
 class Buildable(Protocol):
@@ -171,12 +173,13 @@ def _build(
         loss = None
         if base.loss is not None:
             loss = prepare_loss(base.loss, parts.outputs, smoothing=options.label_smoothing, form=model.form)
-        stage("writing the graphs of the frozen layers and of one training step")
+        stage(f"writing the graphs of the frozen layers and of one training step{_size_note(parts)}")
         reduced = None if options.prefix == "float32" else options.prefix
         step = None
         if STEP in options.engines:
             step = write_step(folder, parts, loss, options.rule, reduced, exact_masks=exact_masks)
-        if step and STEP_HALF in options.engines:
+        # Float16 is for GPUs, and onnxruntime-web runs loops on the CPU.
+        if step and STEP_HALF in options.engines and not parts.has_loops:
             # A backbone that is already stored as float16 or int8 is used as it is.
             for role in ("predict", "step", *(() if reduced or not parts.prefix else ("prefix",))):
                 write_float16(path_of(folder, role), path_of(folder, f"half_{role}"))
@@ -231,6 +234,16 @@ def _build(
             manifest = manifest.model_copy(update={"step": step.model_copy(update={"reduced": difference})})
         (folder / MANIFEST_NAME).write_text(manifest.model_dump_json(indent=1) + "\n", encoding="utf-8")
     return manifest
+
+
+def _size_note(parts: Parts) -> str:
+    """Return a warning for a model whose step takes long to write, such as one with a Python loop over time steps."""
+    count = sum(node.op == "call_function" for node in parts.trained.graph.nodes)
+    cells = any(isinstance(module, torch.nn.RNNCellBase) for module in parts.model.modules())
+    if count < _MANY_OPERATORS and not cells:
+        return ""
+    advice = "; nn.LSTM, nn.GRU and nn.RNN are faster to build than a loop over cells" if cells else ""
+    return f": {count:,} operators, which can take minutes{advice}"
 
 
 def _describe_outputs(form: OutputForm, loss: object) -> dict[str, Any]:

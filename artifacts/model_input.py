@@ -11,6 +11,7 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
+from fedbus.data.encodings import read_text
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
@@ -162,7 +163,7 @@ def _channels(count: object) -> Any:
 
 def _read_object(path: Path) -> Mapping[str, Any]:
     try:
-        content = json.loads(path.read_text(encoding="utf-8"))
+        content = json.loads(read_text(path))
     except (OSError, ValueError, RecursionError) as error:
         raise PreparationError(f"cannot read {path}: {error}", hint=_HINT) from error
     if not isinstance(content, dict):

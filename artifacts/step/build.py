@@ -17,6 +17,7 @@ from fedbus.artifacts.step import names
 from fedbus.artifacts.step.batch_norms import keep_variances_positive, set_momentum, untrained_statistics
 from fedbus.artifacts.step.export_errors import explain_export_errors
 from fedbus.artifacts.step.files import write_onnx, write_weights
+from fedbus.artifacts.step.loops import LOOP
 from fedbus.artifacts.step.quantize import write_quantized
 from fedbus.artifacts.step.split import split_frozen_prefix
 from fedbus.artifacts.step.trace import (
@@ -62,6 +63,11 @@ class Parts:
     example: torch.Tensor
     features: torch.Tensor
     outputs: torch.Tensor
+
+    @property
+    def has_loops(self) -> bool:
+        """Whether the model has a recurrent layer that is exported as a loop."""
+        return bool(self.whole.graph.find_nodes(op="call_function", target=LOOP))
 
 
 @explain_export_errors()
@@ -216,6 +222,9 @@ def estimate_memory(parts: Parts) -> MemoryEstimate:
 def _sizes(graph: GraphModule) -> list[tuple[int, list[int]]]:
     """Return the number of values per example in the result and in the inputs of each operator."""
     sizes = {node: _values_per_example(node.meta.get("val")) for node in graph.graph.nodes}
+    for node in graph.graph.find_nodes(op="call_function", target=LOOP):
+        # onnxruntime holds the results of a loop twice while it puts the batch on their first axis.
+        sizes[node] = 2 * sum(map(_values_per_example, node.meta["val"]))
     ignored = tuple(f"aten.{name}." for name in _WITHOUT_MEMORY)
     operators = [node for node in graph.graph.nodes if sizes[node] and not str(node.target).startswith(ignored)]
     return [(sizes[node], [sizes[value] for value in node.all_input_nodes]) for node in operators]

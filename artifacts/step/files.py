@@ -34,6 +34,7 @@ from safetensors.torch import save_file
 from torch.export import ExportedProgram
 
 from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.step.loops import LOOP, write_scan
 from fedbus.artifacts.step.rewriting import mutates
 from fedbus.artifacts.step.trace import Traced
 
@@ -119,7 +120,7 @@ def _exported(traced: Traced, inputs: Sequence[str], outputs: Sequence[str]) -> 
 def _to_onnx(program: ExportedProgram, inputs: Sequence[str], outputs: Sequence[str]) -> ir.Model:
     exported: Any = torch.onnx.export(
         program, dynamo=True, opset_version=OPSET, optimize=False, verbose=False,
-        input_names=inputs, output_names=outputs,
+        input_names=inputs, output_names=outputs, custom_translation_table={LOOP: write_scan},
     )  # fmt: skip
     model: ir.Model = exported.model
     return model

@@ -55,13 +55,19 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
     nodes = list(graph.node)
     if stored == "int8":
         nodes = _to_int8(nodes, constants)
-    used = {name for node in nodes for name in node.input}
+    used = _inputs(nodes)
     constants = {name: value for name, value in constants.items() if name in used}
     nodes = [*_to_float16(constants), *nodes]
     del graph.node[:], graph.initializer[:]
     graph.node.extend(nodes)
     graph.initializer.extend(numpy_helper.from_array(value, name) for name, value in constants.items())
     onnx.save(model, path)
+
+
+def _inputs(nodes: list[Any]) -> set[str]:
+    """Return the names of the values that nodes read, also in the bodies of their loops."""
+    inner = [step for node in nodes for attribute in node.attribute for step in attribute.g.node]
+    return {name for node in (*nodes, *inner) for name in node.input}
 
 
 def _to_float16(constants: _Arrays) -> list[Any]:
@@ -96,7 +102,7 @@ def _to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
         weights = matrices[node.input[1]].T if transposed else matrices[node.input[1]]
         constants[f"{result}.weights"], constants[f"{result}.scales"] = quantize_columns(weights)
         new_nodes += _int8_matmul(source, result, *node.input[2:])
-    used = {name for node in new_nodes for name in node.input}
+    used = _inputs(new_nodes)
     return [node for node in new_nodes if node not in transposes or node.output[0] in used]
 
 

@@ -61,8 +61,10 @@ def with_batch_size(model: onnx.ModelProto, batch: int, outputs: Sequence[str]) 
     """Return the part of a model that computes `outputs` for batches of this size.
 
     Raises:
-        NotBatchableError: the shape of a value depends on more than the batch size.
+        NotBatchableError: the shape of a value depends on more than the batch size, or the model has a loop.
     """
+    if any(node.op_type == "Scan" for node in model.graph.node):
+        raise NotBatchableError("the model has a recurrent layer")
     fixed = onnx.ModelProto()
     fixed.CopyFrom(model)
     for given in fixed.graph.input:

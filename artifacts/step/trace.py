@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from itertools import accumulate
 from operator import attrgetter
@@ -24,6 +24,7 @@ from torch.nn.attention import SDPBackend, sdpa_kernel
 
 from fedbus.artifacts.step.batch_norms import with_batch_statistics
 from fedbus.artifacts.step.decompositions import decompositions
+from fedbus.artifacts.step.loops import RecurrentLayersAsLoops
 from fedbus.artifacts.step.rewriting import simplify_graph
 from fedbus.artifacts.step.rows import simplify_shapes
 from fedbus.artifacts.step.update import STATE_ROWS, UpdateInputs, UpdateRule, apply_update
@@ -94,7 +95,9 @@ def cross_entropy(outputs: Tensor, targets: Tensor) -> Tensor:
 
 def export_graph(model: torch.nn.Module, example: Tensor) -> GraphModule:
     """Export the forward pass as a graph of operators with a dynamic batch size. Parameters keep their names."""
-    graph = export(model.eval(), (example,), dynamic_shapes=({0: _batch()},)).module(check_guards=False)
+    is_recurrent = any(isinstance(module, torch.nn.RNNBase) for module in model.modules())
+    with RecurrentLayersAsLoops() if is_recurrent else nullcontext():
+        graph = export(model.eval(), (example,), dynamic_shapes=({0: _batch()},)).module(check_guards=False)
     # Refer to a shared parameter or buffer by its first name everywhere.
     first_names = {id(value): name for name, value in (*model.named_parameters(), *model.named_buffers())}
     tensors = (*model.named_parameters(remove_duplicate=False), *model.named_buffers(remove_duplicate=False))
