@@ -101,5 +101,6 @@ async def _wait_for_hub(connection: InstanceInfo, hubs: list[str], say: Callable
                 return
         throttled_log.waits(
             f"the hub at {addresses} does not answer, or rejects this login; retrying "
-            "(on the hub, fedbus up --sites PORT must run; fedbus env site prints its address with the login)"
+            "(on the hub, fedbus up --sites PORT must run; fedbus env site prints its address with the login; "
+            "hub and site need the same version)"
         )

@@ -6,9 +6,9 @@ import re
 
 from fedbus.bus.errors import ServerTooOldError
 
-OLDEST = (2, 12, 2)
-"""Servers before 2.12 lack atomic batches, and those before 2.11 batched direct get. 2.12.0 and 2.12.1 stop replying
-during the tests that put and delete objects (``tests/broker/bus/test_gc.py``)."""
+OLDEST = (2, 12, 5)
+"""Servers before 2.12 lack atomic batches, and those before 2.11 batched direct get. Earlier releases of 2.12 fail tests
+in ``tests/broker/bus`` that delete objects or consumers while they are in use."""
 
 
 def check_server_version(text: str, place: str) -> None:

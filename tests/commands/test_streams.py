@@ -8,10 +8,13 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.cli.nats_config import write_logins
+from fedbus.agents.gateway.access import Access
+from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.system import AGENTS
 from fedbus.bus.broker.cluster import free_ports
-from fedbus.bus.broker.server import find_nats_server
+from fedbus.bus.broker.server import embedded_server, find_nats_server
 from fedbus.bus.broker.server_version import check_server_version
+from fedbus.bus.client import Bus
 from fedbus.bus.errors import ServerTooOldError
 from tests.commands.conftest import ROOT, Shell
 from tests.commands.test_balancer import start_brokers
@@ -46,7 +49,15 @@ async def test_the_commands_of_compose_start_all_agents_on_an_empty_server(shell
     ]
     for agent in agents:
         await agent.says("connected; ready")
-    await agents[-1].says("create a token with `fedbus token create --role train`")
+
+
+async def test_a_gateway_for_the_network_asks_for_a_token(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async with (
+        embedded_server(tmp_path) as server,
+        Bus.connect(server.settings, name="test", wait_s=10) as bus,
+        Access(GatewaySettings(host="0.0.0.0")).following(bus),
+    ):
+        assert "create a token with `fedbus token create --role train`" in caplog.text
 
 
 @pytest.mark.large
@@ -74,12 +85,12 @@ async def test_the_login_of_an_agent_is_refused(shell: Shell) -> None:
     assert "load the operator's login" in said
 
 
-@pytest.mark.parametrize("version", ["2.9.10", "2.11.11", "nats-server: v2.12.1"])
+@pytest.mark.parametrize("version", ["2.9.10", "2.11.11", "nats-server: v2.12.4"])
 def test_an_old_server_is_refused(version: str) -> None:
-    with pytest.raises(ServerTooOldError, match=r"\d at here is too old, fedbus needs 2\.12\.2 or later"):
+    with pytest.raises(ServerTooOldError, match=r"\d at here is too old, fedbus needs 2\.12\.5 or later"):
         check_server_version(version, "here")
 
 
-@pytest.mark.parametrize("version", ["2.12.2", "2.14.0-RC.1", "3.0.0", ""])
+@pytest.mark.parametrize("version", ["2.12.5", "2.14.0-RC.1", "3.0.0", ""])
 def test_a_recent_server_is_accepted(version: str) -> None:
     check_server_version(version, "here")

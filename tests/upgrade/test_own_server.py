@@ -11,6 +11,7 @@ from tests.commands.conftest import Running, Shell
 from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.commands.test_streams import login, start_broker
+from tests.conftest import wait_for
 from tests.upgrade.releases import COMMITS, TODAY, Version, is_known, source_of
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(600)]
@@ -58,17 +59,24 @@ async def test_one_command_removes_the_dead_letters_of_an_older_site(
 ) -> None:
     old = released("819cc67", tmp_path_factory)
     (port,) = free_ports(1)
-    hub = await shell.start("up", "--nats-port", "0", "--port", "0", "--sites", str(port), "--clients", "native:1")
-    await hub.says("Stop with Ctrl-C")
+    line = f"up --nats-port 0 --port 0 --sites {port} --clients native:1"
+    hub = await start(shell, old, line)
+    await hub.says("http://")
     address = re.findall(r"nats://[^'\s]+", await shell.run("env", "site"))[0]
     assert old.source is not None
     sample = next(old.source.glob("data/**/users/manifest.json")).parent
     await run(shell, old, f"site prepare {sample} --name lyon --users 2 --images 2 -o lyon")
     site = await start(shell, old, f"site up lyon --port 0 --hub {address}")
     await site.says("http://")
+    await hub.stop()
+    await (await shell.start(*line.split())).says("Stop with Ctrl-C")
     await shell.run("run", "start", "--name", "new", "--users", "2", "--images", "2", "--rounds", "1", "--go")
     await shell.run("watch", "new")
+
+    async def has_dead_letters() -> bool:
+        return "no dead letters" not in await shell.run("dlq", "list")
+
+    await wait_for(has_dead_letters, within_s=60)
     await site.stop()
-    assert "no dead letters" not in await shell.run("dlq", "list")
     assert "0 other dead letters stay" in await shell.run("dlq", "remove", "--malformed")
     assert "no dead letters" in await shell.run("dlq", "list")
