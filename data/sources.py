@@ -30,7 +30,6 @@ from fedbus.data.splits import Splitter
 from fedbus.data.table_examples import (
     LabelledTexts,
     images_of,
-    labels_of,
     note_user_column,
     split_examples,
     texts_of,
@@ -39,6 +38,7 @@ from fedbus.data.table_examples import (
     vectors_of,
 )
 from fedbus.data.table_or_text import is_read_as_table
+from fedbus.data.table_rows import labels_of
 from fedbus.data.table_use import TableUse, find_use
 from fedbus.data.tables.files import read_table
 from fedbus.data.tables.marks import count_of
@@ -64,7 +64,7 @@ Content = list[ImageSource] | Table | Texts | LabelledTexts | Examples
 """Images to prepare, a table whose rows are vectors, texts to continue or to classify, or images in arrays."""
 
 _TABLE_OPTIONS = ("label", "user", "column", "without", "standardise", "gaps", "predict", "decimal", "dates")
-_READING = ("encoding", "sheet")
+_READING = ("encoding", "sheet", "label_marks")
 _OPTIONS: dict[str, Sequence[str]] = {
     "rows": _TABLE_OPTIONS,
     "pixels": ("label", "user", "without"),
@@ -161,7 +161,7 @@ def read_sources(
             folder = path if path.is_dir() else path.parent
             use = use or find_use(content, options, folder, note=note)
             options.reject_except((*_OPTIONS[use.kind], *_READING), f"the table {content.source}")
-            if not found:
+            if not found and use.user is None:
                 note_user_column(content, options, note)
             found.append(_used(content, use, options, folder, note, is_first=not found))
         else:
@@ -284,10 +284,10 @@ def _used(table: Table, use: TableUse, options: SourceOptions, folder: Path, not
     """Return what a table has for its use."""
     if use.kind == "rows":
         return replace(table, label=use.label)
-    users = users_of(table, options.user)
+    users = users_of(table, options.user or use.user)
     if use.kind == "continued":
         return joined(table.texts(use.column, "--text"), users)
-    labels = labels_of(table, use.label, note=note)
+    labels = labels_of(table, use.label, options, note=note)
     if use.label is not None and is_first:
         note(f"the label is {use.label}, with {len({*labels} - {None})} classes")
     classes = table.classes.get(use.label or "")

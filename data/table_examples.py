@@ -19,7 +19,7 @@ from fedbus.data.splits import MIN_USERS, Splitter
 from fedbus.data.table_rows import TableRows, infer_rows, read_rows
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.infer import NOT_CHOSEN, NOT_WANTED
-from fedbus.data.tables.label import level_name, merged_labels, nearest_levels
+from fedbus.data.tables.label import level_name, nearest_levels
 from fedbus.data.tables.marks import count_of
 from fedbus.data.tables.schema import CategoryColumn, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table
@@ -134,18 +134,6 @@ def texts_of(
         [table.row(row) for row in rows],
         classes,
     )
-
-
-def labels_of(table: Table, label: str | None, *, note: Note) -> list[str | None]:
-    """Return the class of each row in a single spelling, or None for all rows without a label column."""
-    if label is None:
-        return [None] * len(table)
-    if label in table.classes:
-        return table.texts(label, "--label")
-    labels, notes = merged_labels(table.texts(label, "--label"))
-    for sentence in notes:
-        note(sentence)
-    return labels
 
 
 def users_of(table: Table, user: str | None) -> list[str | None]:

@@ -18,7 +18,7 @@ from fedbus.data.tables.content import Content, Contents, read_as
 from fedbus.data.tables.encode import encode, positions_of
 from fedbus.data.tables.infer import column_of_counts, select_columns
 from fedbus.data.tables.label import check_recurring, find_label, is_quantity, levels_of, merged_labels
-from fedbus.data.tables.marks import count_of, quoted
+from fedbus.data.tables.marks import count_of, quoted, summarised
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table
@@ -48,7 +48,7 @@ def infer_rows(
     table: Table,
     options: SourceOptions,
     *,
-    users: Callable[[int], Sequence[int]],
+    users: Callable[[TableRows], Sequence[int]],
     classes: Sequence[str] | None = None,
     values: int | None = None,
     note: Note,
@@ -58,8 +58,8 @@ def infer_rows(
     Args:
         table: the table.
         options: choose the columns, or settle how the table is written.
-        users: returns which of so many rows belong to users. Only their values decide how gaps are filled, and which
-            levels of a quantity there are.
+        users: returns which of the usable rows belong to users. Only their values decide how gaps are filled, and
+            which levels of a quantity there are.
         classes: class names of the model to train, if there is one.
         values: number of values that this model takes.
         note: receives a sentence on each guess, and on skipped data.
@@ -82,7 +82,9 @@ def infer_rows(
     )
     unit = contents[label].unit if quantity else ""
     _note_units({name: contents[name] for name in options.column or others}, note)
-    table, labels, skipped = _labelled(table, label, notation, unit, quantity=quantity, note=note)
+    table, labels, skipped = _labelled(
+        table, label, notation, unit, options, classes or (), quantity=quantity, note=note
+    )
     if not isinstance(labels, np.ndarray):
         if classes:
             labels = as_classes(labels, classes)
@@ -107,7 +109,7 @@ def infer_rows(
         )
     fill = options.gaps == "fill"
     rows = _read(table, selection.columns, contents, labels, skipped, fill=fill, known=True, note=note)
-    of_users = rows.usable[list(users(len(rows.usable)))]
+    of_users = rows.usable[list(users(rows))]
     schema = TableSchema(
         columns=_filled(selection.columns, rows.values[of_users]) if fill else selection.columns,
         label=_label_entry(label, rows, of_users, classes or table.classes.get(label), unit),
@@ -138,6 +140,8 @@ def read_rows(
         label.name,
         notation,
         label.unit if isinstance(label, QuantityLabel) else "",
+        options,
+        label.classes if isinstance(label, ClassLabel) else (),
         quantity=isinstance(label, QuantityLabel),
         note=note,
     )
@@ -159,6 +163,25 @@ def read_rows(
     return _read(table, schema.columns, contents, labels, skipped, fill=False, known=False, note=note)
 
 
+def labels_of(
+    table: Table, label: str | None, options: SourceOptions, *, classes: Sequence[str] = (), note: Note
+) -> list[str | None]:
+    """Return the class of each row in a single spelling, or None for rows without one.
+
+    Labels that are one of `classes` stay as they are. Raises QuestionError if a mark such as NA may be a class.
+    """
+    if label is None:
+        return [None] * len(table)
+    if label in table.classes:
+        return table.texts(label, "--label")
+    # Formats that declare their classes have a mark of their own for gaps.
+    marks = options.label_marks or ("class" if label in table.nominal else None)
+    labels, notes = merged_labels(table.texts(label, "--label"), label, classes=classes, marks=marks)
+    for sentence in notes:
+        note(sentence)
+    return labels
+
+
 def _notation(table: Table, columns: Iterable[str], options: SourceOptions, usual: Notation | None = None) -> Notation:
     return find_notation(table, columns, decimal=options.decimal, day_first=options.day_first, usual=usual)
 
@@ -167,11 +190,16 @@ def _note_units(contents: Mapping[str, Content], note: Note) -> None:
     """Note which columns are numbers with a unit, and which are words because their units differ."""
     if units := [f"{name} ({content.unit})" for name, content in contents.items() if content.unit]:
         note(f"read as numbers with a unit: {some_of(units, 20)}")
+    mixed = []
     for name, content in contents.items():
         found = units_in(content.cells) if content.kind == "words" and content.cells else ()
         # Single letters behind numbers are usually parts of codes, such as 2a and 2b.
         if len(found) > 1 and max(map(len, found)) > 1:
-            note(f"{name} has numbers in {some_of(found)}, so they are read as words; to use them, write one unit")
+            mixed.append(
+                f"{name} has numbers in {some_of(found)}, so they are read as words; to use them, write one unit"
+            )
+    for sentence in summarised(mixed, "columns have several units"):
+        note(sentence)
 
 
 def _check_names(table: Table, options: SourceOptions, label: str | None, user: str | None) -> None:
@@ -192,18 +220,22 @@ def _are_numbers(classes: Sequence[str]) -> bool:
 
 
 def _labelled(
-    table: Table, label: str, notation: Notation, unit: str, *, quantity: bool, note: Note
+    table: Table,
+    label: str,
+    notation: Notation,
+    unit: str,
+    options: SourceOptions,
+    classes: Sequence[str],
+    *,
+    quantity: bool,
+    note: Note,
 ) -> tuple[Table, Sequence[str] | NDArray[np.float64], tuple[SkippedEntry, ...]]:
     """Return the rows of a table that have a label, their labels, and the other rows."""
     if quantity:
         amounts = read_as("number", table.cells(label), notation, unit=unit).numbers.astype(np.float64)
         has_label = ~np.isnan(amounts)
     else:
-        labels: Sequence[str | None] = table.texts(label, "--label")
-        if label not in table.classes:
-            labels, merged = merged_labels(labels)
-            for sentence in merged:
-                note(sentence)
+        labels = labels_of(table, label, options, classes=classes, note=note)
         has_label = np.array([text is not None for text in labels], bool)
     if not has_label.any():
         raise TableError(f"{table.source}: no row has a label in the column {label}", hint="see --label")

@@ -24,6 +24,8 @@ from fedbus.data.tables.usefulness import has_sentences, useless
 
 TEXT = "text"
 """Name of a column that has texts, however short they are."""
+USER = "user"
+"""Name of a column that has the users of labelled texts."""
 
 
 @dataclass(frozen=True)
@@ -35,11 +37,13 @@ class TableUse:
             of image files, "classified" for texts with a label, "continued" for texts without.
         column: the column with the images or texts.
         label: the column with the label. Vectors look for it later.
+        user: the column with the users of texts to classify, if its name shows it.
     """
 
     kind: Literal["rows", "pixels", "encoded", "files", "classified", "continued"]
     column: str = ""
     label: str | None = None
+    user: str | None = None
 
 
 def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) -> TableUse:
@@ -55,21 +59,24 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
     """
     if options.text is not None:
         table.column(options.text, "--text")
-        return TableUse("classified" if options.label else "continued", options.text, options.label)
+        if options.label is None:
+            return TableUse("continued", options.text)
+        return TableUse("classified", options.text, options.label, _user(table, options, note))
     if images := image_column(table):
         return TableUse("encoded", images, _label(table, options, images, note))
+    declared = _declared_label(table, options, note)
     if options.column:
-        return TableUse("rows")
+        return TableUse("rows", label=declared)
     if files := file_column(table, folder):
         return TableUse("files", files, _label(table, options, files, note))
     others = [name for name in table.columns if name not in (options.label, options.user, table.user, *options.without)]
-    if pixels := _pixels(table, others):
-        return TableUse("pixels", pixels, _label(table, options, pixels, note))
+    if pixels := _pixels(table, [name for name in others if name != declared]):
+        return TableUse("pixels", pixels, declared or _label(table, options, pixels, note))
     texts = [name for name in others if name == TEXT or has_sentences(table.cells(name))]
     if not texts:
-        return TableUse("rows")
+        return TableUse("rows", label=declared)
     text = TEXT if TEXT in texts else texts[0]
-    label = options.label or usual_label(others)
+    label = options.label or declared or usual_label(others)
     others = [name for name in others if name not in (*texts, label)]
     contents = Contents(table, _likely_notation(table, others))
     if label is None and (text == TEXT or not others):
@@ -81,10 +88,29 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
     if label is None:
         label = find_label(table.source, {name: contents[name] for name in others})
         others.remove(label)
-    if any(name not in table.nameless and not useless(name, contents[name]) for name in others):
+    inputs = [name for name in others if name not in table.nameless and name.lower() != USER]
+    if any(not useless(name, contents[name]) for name in inputs):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
         return TableUse("rows", label=label)
-    return TableUse("classified", text, label)
+    return TableUse("classified", text, label, _user(table, options, note))
+
+
+def _declared_label(table: Table, options: SourceOptions, note: Note) -> str | None:
+    """Return the label that the format of a table names, unless an option or a usual name chooses another column."""
+    taken = (options.user, *options.column, *options.without)
+    if options.label or table.label in (None, *taken) or usual_label(table.columns):
+        return None
+    note(f"the source makes {table.label} the label; --label chooses another column")
+    return table.label
+
+
+def _user(table: Table, options: SourceOptions, note: Note) -> str | None:
+    """Return the column that is called `user`, unless the users are known or an option names this column."""
+    name = next((name for name in table.columns if name.lower() == USER), None)
+    if name is None or options.user or table.user or name in options.column_names:
+        return None
+    note(f"the column {name} has the users; --without {name} ignores them")
+    return name
 
 
 def _label(table: Table, options: SourceOptions, images: str, note: Note) -> str | None:

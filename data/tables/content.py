@@ -149,7 +149,11 @@ class Contents(Mapping[str, Content]):
 
     def __getitem__(self, name: str) -> Content:
         if name not in self._read:
-            self._read[name] = content_of(self._table.cells(name), self.notation)
+            cells = self._table.cells(name)
+            content = content_of(cells, self.notation)
+            # Two codes need no more than one value.
+            is_coded = name in self._table.nominal and (content.distinct > 2 or content.unreadable > 0)
+            self._read[name] = read_as("words", cells, self.notation) if is_coded else content
         return self._read[name]
 
     def __iter__(self) -> Iterator[str]:

@@ -45,6 +45,11 @@ def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
     return days
 
 
+def is_date(text: str) -> bool:
+    """Return whether a text is written like a date, with or without a time."""
+    return _format(text, day_first=False) is not None
+
+
 def days_as_dates(days: NDArray[np.float64]) -> NDArray[np.datetime64]:
     """Return days since 1970 as datetime64 [n], with NaT for NaN."""
     microseconds = np.where(np.isnan(days), 0, np.rint(days * 86_400e6)).astype("datetime64[us]")

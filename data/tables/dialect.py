@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from fedbus.data.tables.marks import count_of, is_gap, quoted
+
 if TYPE_CHECKING:
     from _csv import Reader
 
@@ -21,6 +23,13 @@ _SEPARATORS = "\t;|,"
 _LINE = re.compile(r"[^\n]*\n|[^\n]+")
 """One line. `str.splitlines` would also split at other characters, which may be part of a cell."""
 _VALUE = re.compile(r"[-+−(]?\s*[€$£¥]?\s*\.?\d[\d\s.,'’:/eE+-]*[%€$£¥]?\)?(?:\s*(?:EUR|USD|GBP|CHF|[AaPp][Mm]))?")
+_COMMENT = re.compile(r"#|%|//|\||```")
+_REGULAR = 0.8
+"""Smallest share of lines with the same number of cells in a text that may be a table."""
+_PEEKED = 50_000
+"""Characters in which numbers and labels are looked for."""
+
+Verdict = Literal["table", "unclear", "text"]
 
 
 class Dialect(NamedTuple):
@@ -69,8 +78,45 @@ def after_rows(text: str, dialect: Dialect, count: int) -> str:
 
 
 def sample(text: str, dialect: Dialect) -> list[list[str]]:
-    """Return the first rows."""
-    return list(islice(rows_in(text, dialect), SAMPLE_ROWS))
+    """Return the first rows. Empty lines above them do not count."""
+    empty = next((index for index, sign in enumerate(text) if sign != "\n"), 0)
+    return list(islice(rows_in(text, dialect), empty + SAMPLE_ROWS))
+
+
+def without_comments(text: str) -> tuple[str, tuple[str, ...]]:
+    """Return a text with empty lines instead of the comments above its rows, and a note if there are any.
+
+    A last comment with a name for each column is the header, as numpy writes it.
+    """
+    lines: list[str] = []
+    for line in _LINE.finditer(text):
+        if line[0].strip() and not _COMMENT.match(line[0]):
+            break
+        lines.append(line[0])
+    else:
+        # A sign at the beginning of all lines belongs to the cells.
+        return text, ()
+    if not "".join(lines).strip():
+        return text, ()
+    below = text[sum(map(len, lines)) :]
+    dialect = find_dialect(below)
+    rows = _filled(below, dialect)
+    width = _usual_width(rows)[0]
+
+    def fits(line: str) -> bool:
+        return width > 1 and len(next(rows_in(line, dialect))) == width
+
+    kept = ""
+    # Cells such as the colour #ff0000 are no comments.
+    while lines and dialect.separator != BLANKS and re.match(r"[#%|]\S", lines[-1]) and fits(lines[-1]):
+        kept = lines.pop() + kept
+    if lines and not kept and rows and any(map(is_value, rows[0])):
+        header = lines[-1].lstrip("#% ") if dialect.separator == BLANKS else lines[-1]
+        if fits(header) and not any(map(is_value, header.split())):
+            kept, lines = header, lines[:-1]
+    comments = [line.strip() for line in lines if line.strip()]
+    notes = (f"skipped {count_of(len(comments), 'comment line')}: {quoted(comments[0])}",) if comments else ()
+    return "\n" * len(lines) + kept + below, notes
 
 
 def find_dialect(text: str) -> Dialect:
@@ -81,23 +127,66 @@ def find_dialect(text: str) -> Dialect:
     if scores[best] == 0 or (best == "\t" and re.match(r"\s*\S+  +\S+  +\S", text)):
         blanks = Dialect(BLANKS)
         # R writes no name above the names of the rows, so its header has one cell less.
-        below = text.partition("\n")[2]
-        if _score(below, blanks) > 0.9 and _share_of_values(sample(below, blanks)) > 0.5:
+        rows = _filled(text.lstrip().partition("\n")[2], blanks)
+        width, count = _usual_width(rows)
+        if width > 1 and count > 0.9 * len(rows) and (_share_of_values(rows) > 0.5 or _has_columns(rows)):
             return blanks
     return Dialect(best if scores[best] else ",")
 
 
-def is_table(text: str) -> bool:
-    """Return whether a text file without the ending of a table clearly has a table, and no prose.
+def judge(text: str) -> Verdict:
+    """Return whether a text without the ending of a table clearly has a table, clearly has prose, or is unclear.
 
-    All rows have the same number of cells, which is at least two. If commas or blanks separate them, which are common
-    in prose, many cells must be values.
+    The rows of a table have the same number of cells, except for the first one and a few mistakes. Commas and blanks
+    are common in prose, so the cells between them must also look like columns.
     """
     dialect = find_dialect(text)
-    rows = [row for row in sample(text, dialect) if any(map(str.strip, row))]
-    if len(rows) < 3 or len(rows[0]) < 2 or len({len(row) for row in rows}) > 1:
-        return False
-    return dialect.separator in "\t;|" or _share_of_values(rows[1:]) > 0.4
+    rows = _filled(text, dialect)
+    width, count = _usual_width(rows)
+    regular = [row for row in rows if len(row) == width]
+    if width > 1 and count >= 3 and count >= 0.95 * (len(rows) - 1):
+        # Programs end their lines with a semicolon, and indent them with a tab.
+        is_rare = dialect.separator in "\t;|" and any(sum(bool(cell.strip()) for cell in row) > 1 for row in regular)
+        if is_rare or _share_of_values(regular[1:]) > 0.4 or _has_columns(regular[1:]):
+            return "table"
+    if width > 1 and count >= _REGULAR * len(rows) and len({*map(tuple, regular)}) >= 3:
+        return "unclear"
+    words = re.findall(r"[^\s,;:|]+", text[:_PEEKED])
+    return "unclear" if 2 * sum(map(is_value, words)) > len(words) or _has_labels(text) else "text"
+
+
+def _filled(text: str, dialect: Dialect) -> list[list[str]]:
+    """Return the first rows that are not empty."""
+    return [row for row in sample(text, dialect) if any(map(str.strip, row))]
+
+
+def _usual_width(rows: list[list[str]]) -> tuple[int, int]:
+    """Return the most frequent number of cells, and the number of rows that have it."""
+    return Counter(map(len, rows)).most_common(1)[0] if rows else (1, 0)
+
+
+def _has_columns(rows: list[list[str]]) -> bool:
+    """Return whether rows have at least three columns, most of which have numbers or short words that recur."""
+    width = _usual_width(rows)[0]
+    columns = [
+        [cell.strip() for cell in column if not is_gap(cell)]
+        for column in zip(*(row for row in rows if len(row) == width), strict=True)
+    ]
+    numbers = [bool(cells) and all(map(is_value, cells)) for cells in columns]
+    words = [len({*cells}) < 0.7 * len(cells) and all(cell.count(" ") < 3 for cell in cells) for cells in columns]
+    # Lines that a program has filled in from one pattern differ in a single column.
+    varying = sum(len({*cells}) > 1 for cells in columns)
+    return varying >= 3 and 2 * sum(map(max, numbers, words)) > width
+
+
+def _has_labels(text: str) -> bool:
+    """Return whether one of a few words begins or ends each line, as in `spam,Win now, or lose`."""
+    lines = {line.strip() for line in text[:_PEEKED].split("\n")[:-1] if line.strip()}
+    for pattern in (r"^([\w+-]+)[,;|\t]", r"^([-+]?\d+) ", r"[,;|\t@]\s*([\w+-]+)$"):
+        labels = [match[1] for line in lines if (match := re.search(pattern, line))]
+        if len(labels) > 0.9 * len(lines) and 2 <= len({*labels}) <= len(labels) / 3:
+            return True
+    return False
 
 
 def _share_of_values(rows: list[list[str]]) -> float:
@@ -110,8 +199,8 @@ def _score(text: str, dialect: Dialect) -> float:
 
     A cell is clean if it is a value, or has none of the other separators.
     """
-    rows = [row for row in sample(text, dialect) if any(map(str.strip, row))]
-    width, count = Counter(map(len, rows)).most_common(1)[0] if rows else (1, 0)
+    rows = _filled(text, dialect)
+    width, count = _usual_width(rows)
     if width < 2:
         return 0
     others = _SEPARATORS.replace(dialect.separator, "")

@@ -12,7 +12,7 @@ from fedbus.data.errors import TableError
 from fedbus.data.files import some_of
 from fedbus.data.tables.content import MOST, Content, Contents, Kind, read_as
 from fedbus.data.tables.infer import width_of
-from fedbus.data.tables.marks import count_of, quoted
+from fedbus.data.tables.marks import category_key, count_of, quoted, summarised
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, names_of
 from fedbus.data.tables.table import Table, as_text
 
@@ -41,7 +41,7 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
             hint="use the same column names in both tables, or choose columns with --column, once for each",
         )
     values = np.empty((len(table), width_of(columns)), np.float32)
-    notes = []
+    unknown, unreadable, outside = [], [], []
     for column, at in positions_of(columns):
         target = values[:, at]
         kind: Kind = "words" if isinstance(column, CategoryColumn) else column.type
@@ -50,9 +50,9 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
         if content.kind != kind or content.unit != unit:
             content = read_as(kind, table.cells(column.name), contents.notation, unit=unit)
         if isinstance(column, CategoryColumn):
-            notes += _encode_words(column, content, target, known)
+            unknown += _encode_words(column, content, target, known)
             continue
-        notes += _check_readable(table, column.name, content, unit)
+        unreadable += _check_readable(table, column.name, content, unit)
         numbers = content.numbers.reshape(len(table), -1)
         if numbers.shape[1] != target.shape[1]:
             raise TableError(
@@ -60,8 +60,13 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
             )
         target[:] = numbers - _day(column.first) if isinstance(column, DateColumn) else numbers
         if isinstance(column, NumberColumn) and not known:
-            notes += _outside(column, numbers)
-    return Encoded(values, tuple(notes))
+            outside += _outside(column, numbers)
+    notes = (
+        *summarised(unknown, "columns have words that are not in the schema"),
+        *summarised(unreadable, "columns have cells that cannot be read"),
+        *summarised(outside, "columns have values outside the range in the schema"),
+    )
+    return Encoded(values, notes)
 
 
 def positions_of(columns: Sequence[Column]) -> Iterator[tuple[Column, slice]]:
@@ -78,10 +83,10 @@ def _encode_words(column: CategoryColumn, content: Content, target: NDArray[np.f
     cells = content.cells
     assert cells is not None
     index = {category: number for number, category in enumerate(column.categories)}
-    folded = {category.casefold(): number for category, number in index.items()}
+    folded = {category_key(category): number for category, number in index.items()}
     words = [as_text(value) or "" for value in cells.values]
     other = len(index)
-    numbers = [index.get(word, folded.get(word.casefold(), other)) for word in words]
+    numbers = [index.get(word, folded.get(category_key(word), other)) for word in words]
     positions = np.array([*numbers, -1])[cells.codes]
     target[:] = 0
     filled = np.flatnonzero(positions >= 0)

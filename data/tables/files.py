@@ -7,25 +7,17 @@ from pathlib import Path
 from typing import Literal
 
 from fedbus.data.array_files import array_format, read_arrays
-from fedbus.data.chats import is_chat
-from fedbus.data.encodings import decode
 from fedbus.data.errors import TableError
 from fedbus.data.tables.arrays import read_parquet
-from fedbus.data.tables.csv_files import read_delimited
-from fedbus.data.tables.dialect import is_table
-from fedbus.data.tables.json_tables import read_json
 from fedbus.data.tables.number_lists import unpack_lists
 from fedbus.data.tables.spreadsheets import read_spreadsheet
 from fedbus.data.tables.table import Table
+from fedbus.data.tables.text_tables import MAX_BYTES, TEXT_ENDINGS, read_text_table, verdict_on
 
-_JSON = (".json", ".jsonl", ".ndjson")
-ENDINGS = (".csv", ".tsv", ".tab", ".npz", ".parquet", ".pq", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods", *_JSON)
+__all__ = ["ENDINGS", "MAX_BYTES", "has_table", "read_table"]
+
+ENDINGS = (*TEXT_ENDINGS, ".npz", ".parquet", ".pq", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 """Endings of files that always are tables. Others, such as `.txt` and `.data`, are if their text clearly is one."""
-_PEEK_BYTES = 1 << 16
-"""Bytes that show whether a text file has a table. Later rows rarely differ."""
-MAX_BYTES = 1 << 30
-"""Maximum bytes of a text file with a table. Preparing a CSV file takes about 20 times as much memory, and a
-JSON file about 10 times."""
 
 _Format = Literal["arrays", "parquet", "spreadsheet", "text"]
 
@@ -38,15 +30,9 @@ def has_table(path: Path) -> bool:
         # Reading a pipe could block forever.
         return False
     try:
-        if _format(path) != "text":
-            return True
-        with path.open("rb") as stream:
-            start = stream.read(_PEEK_BYTES)
-        # The last line may be incomplete. Characters of UTF-16 have two bytes.
-        text = decode(start if len(start) < _PEEK_BYTES else start[: start.rfind(b"\n") & ~1]).text
-    except (TableError, OSError, UnicodeError):
+        return _format(path) != "text" or verdict_on(path) == "table"
+    except (TableError, OSError):
         return False
-    return is_table(text) and not is_chat(text)
 
 
 def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = None) -> Table:
@@ -62,12 +48,6 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
     """
     try:
         format_ = _format(path)
-        if format_ == "text" and path.stat().st_size > MAX_BYTES:
-            raise TableError(
-                f"{path} has more than {MAX_BYTES >> 30} GiB",
-                hint="save it as Parquet, or as several files in a folder",
-            )
-        content = path.read_bytes() if format_ == "text" else b""
     except OSError as error:
         raise TableError(f"cannot read {path}: {error.strerror}") from error
     match format_:
@@ -77,15 +57,7 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
             return unpack_lists(read_parquet(path))
         case "spreadsheet":
             return unpack_lists(read_spreadsheet(path, sheet=sheet))
-    try:
-        text, note = decode(content, encoding)
-    except (UnicodeError, LookupError) as error:
-        raise TableError(f"cannot read {path}: {error}", hint="name its encoding, such as --encoding cp1250") from error
-    if text.lstrip()[:1] == "<" and path.suffix.lower() in ENDINGS:
-        raise TableError(f"{path} is a web page", hint="open it in a spreadsheet program, and save it as .xlsx or .csv")
-    read = read_json if path.suffix.lower() in _JSON else read_delimited
-    table = unpack_lists(read(str(path), text))
-    return table.noting(f"{path.name} {note}") if note else table
+    return unpack_lists(read_text_table(path, encoding=encoding))
 
 
 def _format(path: Path) -> _Format:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.data.tables.content import Content
+from fedbus.data.tables.marks import category_key
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
     CategoryColumn,
@@ -107,14 +108,14 @@ def describe_column(name: str, content: Content) -> Column:
 
 
 def _categories(content: Content) -> tuple[str, ...]:
-    """Return the most frequent words of a column, sorted. Words that differ only in case are one category."""
+    """Return the most frequent words of a column, sorted. Case and a full stop make no other category."""
     if content.cells is None:
         return ()
     words = [as_text(value) or "" for value in content.cells.values]
     totals = Counter[str]()
     names: dict[str, str] = {}
     for index in np.argsort(-content.cells.counts, kind="stable").tolist():
-        folded = words[index].casefold()
+        folded = category_key(words[index])
         names.setdefault(folded, words[index])
         totals[folded] += int(content.cells.counts[index])
     return tuple(sorted(names[folded] for folded, _ in totals.most_common(MAX_CATEGORIES)))

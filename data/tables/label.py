@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from statistics import median
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
 from fedbus.data.files import some_of
+from fedbus.data.source_options import LabelMarks
 from fedbus.data.tables.content import Content
-from fedbus.data.tables.marks import folded, is_gap, plain, quoted, short
+from fedbus.data.tables.dialect import is_value
+from fedbus.data.tables.marks import folded, is_gap, plain, plain_label, quoted, short, summarised, without_stop
 from fedbus.data.tables.usefulness import is_id, is_row_number
 
 LABELS = ("label", "labels", "class", "target", "y")
@@ -23,6 +25,10 @@ _MANY = 20
 """Number of distinct values above which a column is rarely recognised as one of classes."""
 _ROWS_PER_CLASS = 10
 """Rows for each distinct number below which a label with many of them is a quantity."""
+_RECURRING = 0.1
+"""Rows of a mark such as NA, as a share of those of the median class, from which it may be a class."""
+_LETTERS = 10
+"""Number of single characters among which a blank is a character, too. Fewer may be grades or codes."""
 
 
 def usual_label(names: Iterable[str]) -> str | None:
@@ -135,32 +141,76 @@ def nearest_levels(quantities: NDArray[np.float64], levels: Sequence[float]) -> 
     return [names[index] for index in nearest.tolist()]
 
 
-def merged_labels(labels: Sequence[str | None]) -> tuple[list[str | None], list[str]]:
+def merged_labels(
+    labels: Sequence[str | None], name: str, *, classes: Sequence[str] = (), marks: LabelMarks | None = None
+) -> tuple[list[str | None], list[str]]:
     """Return labels in which each class is written in one way, with None for gaps, and notes on what was merged.
 
-    Blanks at the ends are removed, and `1.0` is 1. Spellings that differ only in case or blanks become the most
-    frequent one, except single letters: a and A may be two classes.
+    Blanks at the ends are removed, and `1.0` is 1. Spellings that differ only in case, blanks or a full stop at the end
+    become the most frequent one, except single letters: a and A may be two classes.
+
+    Args:
+        labels: the cells of the column.
+        name: name of the column, for messages.
+        classes: the classes of a model or a schema, if there is one. A label that is one of them stays as it is.
+        marks: whether marks such as NA are classes or gaps. By default, `classes` or the other labels decide.
+
+    Raises QuestionError if a mark may be a class or a gap.
     """
     counts = Counter(label for label in labels if label is not None)
-    # Some tables have the classes + and -.
-    signs = not counts.keys().isdisjoint({"+", " +"})
-    names = {label: _plain(label) for label in counts if not is_gap(label) or (signs and label.strip() == "-")}
+    known = frozenset(classes)
+    merged = {label: text for label in counts for text in (plain(label), label) if text in known}
+    gaps = {label for label in counts if is_gap(label) and label not in merged}
+    if marks == "class" or (marks is None and not known):
+        gaps -= _marks_of_classes(name, counts, gaps, is_answered=marks == "class")
+    names = {label: plain_label(label) or label for label in counts if label not in gaps and label not in merged}
+    if all(text.endswith(".") for text in names.values()):
+        names = {label: without_stop(text) for label, text in names.items()}
     spellings: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for label, name in names.items():
-        spellings[folded(name) if len(name) > 1 else name][name] += counts[label]
+    for label, text in names.items():
+        key = without_stop(text)
+        spellings[folded(key) if len(key) > 1 else key][text] += counts[label]
     chosen, notes = {}, []
     for found in spellings.values():
-        (name, _), *others = found.most_common()
-        chosen.update(dict.fromkeys(found, name))
+        (text, _), *others = found.most_common()
+        chosen.update(dict.fromkeys(found, text))
         if others:
-            notes.append(f"the class {quoted(name)} is also written {some_of([quoted(other) for other, _ in others])}")
-    rare = [quoted(name) for found in spellings.values() for name in found if found.total() == 1]
+            notes.append(f"the class {quoted(text)} is also written {some_of([quoted(other) for other, _ in others])}")
+    notes = summarised(notes, "classes are written in several ways")
+    rare = [quoted(text) for found in spellings.values() for text in found if found.total() == 1]
     if rare and len(spellings) <= _MANY <= len(labels):
         notes.append(f"only one row has the class {some_of(rare)}")
-    merged = {label: chosen[name] for label, name in names.items()}
+    if marks is None and not known and (found_marks := sorted({quoted(plain(gap)) for gap in gaps if plain(gap)})):
+        notes.append(
+            f"{some_of(found_marks)} in {name} means that a row has no label; --label-marks class makes it a class"
+        )
+    merged.update({label: chosen[text] for label, text in names.items()})
     return [None if label is None else merged.get(label) for label in labels], notes
 
 
-def _plain(label: str) -> str:
-    text = plain(label)
-    return re.sub(r"\.0+$", "", text) if re.fullmatch(r"-?\d+\.0+", text) else text
+def _marks_of_classes(name: str, counts: Counter[str], marks: set[str], *, is_answered: bool) -> set[str]:
+    """Return those marks of gaps that are classes among these labels. Raise QuestionError if that is unclear."""
+    others = {plain(label): count for label, count in counts.items() if label not in marks}
+    are_characters = all(len(label) == 1 for label in counts)
+    # Blanks in other columns are empty cells.
+    marks = {mark for mark in marks if are_characters or plain(mark)}
+    if is_answered:
+        return marks
+    signs = {label for label in others if not label.isalnum()} - {"+"}
+    if are_characters and (signs or (" " in marks and len(others) >= _LETTERS)):
+        # The label is the next character of a text.
+        return marks
+    classes = {mark for mark in marks if plain(mark) in ("-", "--") and "+" in others}
+    if all(map(is_value, others)):
+        return classes
+    usual = median(others.values())
+    for mark in sorted(marks - classes, key=lambda mark: (-counts[mark], mark)):
+        if counts[mark] > 1 and counts[mark] >= _RECURRING * usual and not mark.strip().startswith("#"):
+            raise QuestionError(
+                f"the label {name} is {quoted(plain(mark) or mark)} in {counts[mark]:,} of {counts.total():,} rows: "
+                f"is this a class like {quoted(next(iter(others)))}, or do these rows have no label?",
+                hint="add --label-marks class to keep these rows, or --label-marks gap to skip them",
+                option="label_marks",
+                choices=("class", "gap"),
+            )
+    return classes

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import pairwise
 from statistics import median
 
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.tables.dates import is_date
 from fedbus.data.tables.dialect import is_value
 from fedbus.data.tables.marks import is_gap, is_index, plain, quoted
+from fedbus.data.tables.notation import numbers_in
+from fedbus.data.tables.units import has_unit
+
+_STEPS = 9
+"""Number of rising or falling steps in a row of numbers that are no chance, such as the wavelengths of a spectrum."""
 
 
 @dataclass(frozen=True)
@@ -53,6 +60,10 @@ def find_layout(rows: Sequence[Sequence[str]]) -> Layout | None:
         notes.append(f"the table has no header, so its columns are called {names[0]} to {names[-1]}")
         return Layout(filled[0], names, notes=tuple(notes))
     first = filled[0] + 1
+    if all(map(is_value, filter(None, header))):
+        notes.append(
+            f"row {first} has only numbers, which look like column names; if it is data, add a row of names above it"
+        )
     if _is_unit_row(below):
         first = filled[1] + 1
         units = " ".join(filter(None, below[0]))
@@ -77,23 +88,56 @@ def _is_title(rows: Sequence[Sequence[str]]) -> bool:
         and all(second)
         and not any(map(is_value, second))
         and any(_has_values(rows[2:], column) for column in range(len(second)))
+        and _is_header(second, rows[2:])
     )
 
 
 def _is_header(row: Sequence[str], below: Sequence[Sequence[str]]) -> bool:
+    """Return whether the first row has names, and not the same kind of cells as the rows below it."""
+    below = [other for other in below if other != row]
+    if not below:
+        return True
+    named = [(name, _column(below, column)) for column, name in enumerate(row) if not is_gap(name)]
+    shapes = [_usual_shape(cells) for _, cells in named]
     if any(
-        name and not is_value(name) and not is_gap(name) and _has_values(below, column)
-        for column, name in enumerate(row)
+        shape and _shape(name) != shape and name not in cells
+        for (name, cells), shape in zip(named, shapes, strict=True)
     ):
         return True
-    names = [name for name in row if name]
-    if all(map(str.isdigit, names)):
-        # Years and column numbers are names. They count up.
-        steps = {int(after) - int(before) for before, after in pairwise(names)}
-        return steps == {1} or not below
-    if any(re.fullmatch(r"[-+]?\d*[.,]\d+", name) for name in names):
+    if any(name in cells for name, cells in named if not _shape(name)):
         return False
-    return not any(name and name in _column(below, column) for column, name in enumerate(row))
+    values = [(name, cells) for (name, cells), shape in zip(named, shapes, strict=True) if shape]
+    return not values or _are_numbered(values)
+
+
+def _shape(cell: str) -> str:
+    """Return whether a cell looks like a date, a number or a number with a unit, or "" for words."""
+    return "date" if is_date(cell) else "number" if is_value(cell) else "amount" if has_unit(cell) else ""
+
+
+def _usual_shape(cells: Sequence[str]) -> str:
+    """Return the shape of most cells, or "" if there is none."""
+    return next((shape for shape, count in Counter(map(_shape, cells)).items() if 2 * count > len(cells)), "")
+
+
+def _are_numbered(columns: Sequence[tuple[str, Sequence[str]]]) -> bool:
+    """Return whether the numbers at the top of columns are names: column numbers, years, or steps of a measurement."""
+    names = numbers_in([name for name, _ in columns], ".")
+    below = numbers_in([cells[0] for _, cells in columns], ".")
+    steps, next_steps = np.diff(names), np.diff(below)
+    if _are_years(names):
+        return bool(np.all(steps > 0)) and not _are_years(below)
+    if len(steps) and np.all(steps == 1) and np.all(names % 1 == 0):
+        return not np.all(next_steps == 1) or len(steps) >= _STEPS
+    return len(steps) >= _STEPS and _is_monotonic(steps) and not _is_monotonic(next_steps)
+
+
+def _are_years(numbers: NDArray[np.float64]) -> bool:
+    return bool(np.all((numbers % 1 == 0) & (numbers >= 1800) & (numbers <= 2100)))
+
+
+def _is_monotonic(steps: NDArray[np.float64]) -> bool:
+    return bool(np.all(steps > 0) or np.all(steps < 0))
 
 
 def _is_unit_row(rows: Sequence[Sequence[str]]) -> bool:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Sequence
 from typing import Any
 
 SHOWN = 40
 """Maximum characters of a cell in a message. A cell may have a whole text."""
+_FEW_NOTES = 3
+"""Largest number of notes of one kind that are not summarised."""
 
 
 def _words(text: str) -> frozenset[str]:
@@ -40,9 +43,25 @@ def plain(text: str) -> str:
     return text.strip() if text.isascii() else unicodedata.normalize("NFC", text.translate(_FULL_WIDTH)).strip()
 
 
+def plain_label(label: str) -> str:
+    """Return a label as `plain` does, and a whole number without `.0`."""
+    text = plain(label)
+    return re.sub(r"\.0+$", "", text) if re.fullmatch(r"-?\d+\.0+", text) else text
+
+
 def folded(name: str) -> str:
     """Return a name without blanks and in lower case, to compare names that people write in different ways."""
     return "".join(name.split()).casefold()
+
+
+def without_stop(word: str) -> str:
+    """Return a word without a full stop at its end. `Oslo.` is `Oslo`, and some published tables end each row so."""
+    return word[:-1] if word.endswith(".") and word[-2:-1] not in ("", ".") else word
+
+
+def category_key(word: str) -> str:
+    """Return what the spellings of a category have in common."""
+    return without_stop(word).casefold()
 
 
 def is_gap(cell: str) -> bool:
@@ -63,6 +82,11 @@ def short(text: str) -> str:
 def quoted(cell: Any) -> str:
     """Return the beginning of a cell in quotes, for a message."""
     return repr(short(str(cell)))
+
+
+def summarised(notes: Sequence[str], summary: str) -> list[str]:
+    """Return a few notes of one kind as they are, and many as one. `summary` follows their number."""
+    return [*notes] if len(notes) <= _FEW_NOTES else [f"{len(notes):,} {summary}; for example, {notes[0]}"]
 
 
 def count_of(number: int, thing: str) -> str:

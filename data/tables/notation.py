@@ -48,6 +48,14 @@ _AMBIGUOUS = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s
 """A number that may have a decimal sign, or one between thousands."""
 
 
+def _signed(text: str) -> str:
+    """Return a text with a leading minus if it is negative in the notation of accountants: `(12.50)` or `12.50-`."""
+    # Whole numbers with a minus behind them are grades or open ranges, such as `2-` and `65-`.
+    if text.endswith("-") and ("." in text or "," in text):
+        return f"-{text[:-1]}"
+    return f"-{text[1:-1]}" if text.startswith("(") and text.endswith(")") else text
+
+
 def is_code(text: str) -> bool:
     """Return whether a text has digits that begin with 0, as in the postcode 01234."""
     return text[:1] == "0" and len(text) > 1 and text.isdigit()
@@ -64,7 +72,7 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
     # pandas reads codes such as 01234, too.
     numbers[[index for index, value in enumerate(known) if isinstance(value, str) and is_code(value)]] = np.nan
     for index in np.flatnonzero(np.isnan(numbers)).tolist():
-        if isinstance(values[index], str) and (match := _NUMBERS[decimal].fullmatch(values[index])):
+        if isinstance(values[index], str) and (match := _NUMBERS[decimal].fullmatch(_signed(values[index]))):
             sign, whole, rest = match["sign"].replace("−", "-"), match["whole"] or "0", match["rest"]
             numbers[index] = float(sign + whole.replace(match["group"] or " ", "") + rest.replace(",", "."))
     numbers[~(np.abs(numbers) <= np.finfo(np.float32).max)] = np.nan
@@ -112,7 +120,7 @@ def find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas:
     proofs: dict[Decimal, tuple[str, str]] = {}
     doubts: list[tuple[str, Sequence[str]]] = []
     for name, cells in columns.items():
-        texts = [value for value in cells.values if isinstance(value, str)]
+        texts = [_signed(value) for value in cells.values if isinstance(value, str)]
         if not _has_numbers(texts[:_PROOFS]):
             continue
         signs = Counter[Decimal]()
@@ -140,9 +148,9 @@ def find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas:
     name, cells_in_doubt = doubts[0]
     example = next(text for text in cells_in_doubt if _AMBIGUOUS.fullmatch(text))
     beside = next((text for text in cells_in_doubt if not _AMBIGUOUS.fullmatch(text)), None)
-    if commas and beside is None and "." in example:
+    if commas and (beside is None or "," in example):
         # Measurements are often written with three decimals. Among amounts with points between thousands, some would
-        # be below 1.000.
+        # be below 1.000. A comma in quotes separates thousands.
         return "."
     values = quoted(example) + (f" beside {quoted(beside)}" if beside else "")
     raise _question(f"{name} has {values}: is the {'point' if '.' in example else 'comma'} a decimal sign?")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -34,6 +35,9 @@ class Table:
         label: name of the column with the label, if it has been found.
         user: name of the column with the user of each row, if the format has one.
         nameless: names of columns that have no name in the file.
+        numbered: the file has no header. Its third column may then be called `column 3`, whatever its name is.
+        nominal: names of columns that the file declares to have categories, even if they are numbers.
+        sparse: the file leaves out zeros, so a column that it lacks has only zeros.
         commas: commas separate the cells. Such files rarely have decimal commas.
         notes: sentences on guesses and on skipped rows.
         distinct: distinct cells of the columns for which they have been asked. Copies with the same columns share it.
@@ -47,6 +51,9 @@ class Table:
     label: str | None = None
     user: str | None = None
     nameless: frozenset[str] = frozenset()
+    numbered: bool = False
+    nominal: frozenset[str] = frozenset()
+    sparse: bool = False
     commas: bool = False
     notes: tuple[str, ...] = ()
     distinct: dict[str, Cells] = field(default_factory=dict, repr=False, compare=False)
@@ -128,13 +135,21 @@ class Table:
         missing = {folded(name): name for name in names if name not in self.columns}
         if not missing:
             return self
-        renamed = {name: missing.get(folded(name), name) for name in self.columns}
+        if self.sparse:
+            zeros = {name: np.zeros(len(self)) for name in missing.values() if re.fullmatch(r"feature \d+", name)}
+            return self.with_columns({**self.columns, **zeros})
+        renamed = {
+            name: missing.get(folded(name)) or (self.numbered and missing.get(f"column{number}")) or name
+            for number, name in enumerate(self.columns, 1)
+        }
         if len(set(renamed.values())) < len(renamed):
             return self
         return replace(
             self.with_columns({renamed[name]: column for name, column in self.columns.items()}),
             nameless=frozenset(renamed[name] for name in self.nameless),
             classes={renamed[name]: classes for name, classes in self.classes.items()},
+            nominal=frozenset(renamed[name] for name in self.nominal if name in renamed),
+            label=renamed.get(self.label or ""),
             user=renamed.get(self.user or ""),
         )
 

@@ -52,6 +52,7 @@ def tidy_table(
         dict(zip(layout.names, columns, strict=True)),
         numbers=np.arange(row, row + len(kept)),
         nameless=layout.nameless,
+        numbered=not layout.header,
         commas=commas,
         notes=tuple(notes),
     ).at(kept)

@@ -20,18 +20,25 @@ _AMOUNT = re.compile(
 )
 
 
+def has_unit(text: str) -> bool:
+    """Return whether a text is a number with a unit."""
+    return _unit_of(text) != ""
+
+
+def _unit_of(text: str) -> str:
+    match = _AMOUNT.fullmatch(text)
+    # A number has its unit either before or behind it.
+    return "" if match is None or bool(match["currency"]) == bool(match["unit"]) else match["currency"] or match["unit"]
+
+
 def units_in(cells: Cells) -> tuple[str, ...]:
     """Return the units of a column, or none if a cell has anything else than a number with a unit."""
     units: set[str] = set()
     for value in cells.values:
         if isinstance(value, str) and value.lower() in NONE:
             continue
-        match = _AMOUNT.fullmatch(value) if isinstance(value, str) else None
-        # A number has its unit either before or behind it.
-        if match is None or bool(match["currency"]) == bool(match["unit"]):
-            return ()
-        units.add(match["currency"] or match["unit"])
-        if len(units) > _MOST:
+        units.add(_unit_of(value) if isinstance(value, str) else "")
+        if "" in units or len(units) > _MOST:
             return ()
     return tuple(sorted(units))
 

@@ -58,6 +58,8 @@ const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
   dates: ['Order of dates', 'Whether 05/01/2024 is in January or in May.'],
   gaps: ['Rows with gaps', 'Rows in which a number is missing.'],
   encoding: ['Encoding', 'How the file stores letters. Change this if accents are wrong.'],
+  read_as: ['Read as', 'A table with rows, or a text that the model learns to continue.'],
+  label_marks: ['Labels such as NA', 'A class like the others, or a gap in a row that is skipped.'],
   sheet: ['Sheet', 'The sheet of the spreadsheet.'],
   model: [
     'Model',

@@ -44,11 +44,14 @@ export function encodeCell(column: Column, cell: string, notation: Notation = PL
   return [isGap(column, cell) ? NaN : (valueOf(column, text, notation) ?? NaN)];
 }
 
+/** Return a word in lower case, without a full stop at its end. */
+const categoryKey = (word: string): string => word.replace(/([^.])\.$/, '$1').toLowerCase();
+
 /** Return the index of a word's category, or the number of categories if it is none of them. */
 export function categoryOf(categories: readonly string[], word: string): number {
   const exact = categories.indexOf(word);
   if (exact >= 0) return exact;
-  const similar = categories.map((category) => category.toLowerCase()).lastIndexOf(word.toLowerCase());
+  const similar = categories.map(categoryKey).lastIndexOf(categoryKey(word));
   return similar >= 0 ? similar : categories.length;
 }
 

@@ -40,8 +40,14 @@ export function withoutUnit(cell: string, unit: string | null | undefined): stri
   return (rest.endsWith(unit) ? rest.slice(0, -unit.length) : rest).trim();
 }
 
+/** Return a text with a leading minus if it is negative in the notation of accountants: `(12.50)` or `12.50-`. */
+function signed(text: string): string {
+  if (text.endsWith('-') && /[.,]/.test(text)) return `-${text.slice(0, -1)}`;
+  return text.startsWith('(') && text.endsWith(')') ? `-${text.slice(1, -1)}` : text;
+}
+
 function localNumber(text: string, decimal: Notation['decimal']): number | null {
-  const groups = NUMBERS[decimal].exec(text)?.groups;
+  const groups = NUMBERS[decimal].exec(signed(text))?.groups;
   if (groups === undefined) return null;
   const whole = (groups['whole'] ?? '0').replaceAll(groups['group'] ?? ' ', '');
   return Number(groups['sign']!.replace('−', '-') + whole + groups['rest']!.replace(',', '.'));
@@ -124,7 +130,7 @@ export function findDecimal(cells: readonly string[], usual: Notation['decimal']
   const signs = new Set<Notation['decimal']>();
   for (const cell of cells) {
     if (!/[.,]/.test(cell)) continue;
-    const readings = (['.', ','] as const).filter((sign) => NUMBERS[sign].test(cell));
+    const readings = (['.', ','] as const).filter((sign) => NUMBERS[sign].test(signed(cell)));
     if (readings.length === 1) signs.add(readings[0]!);
   }
   return signs.size === 2 ? null : ([...signs][0] ?? usual);

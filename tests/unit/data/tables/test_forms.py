@@ -16,6 +16,7 @@ from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.table import Table
 
 NAMES = ["day", "amount", "member", "town", "score", "label"]
+WAVES = [f"{400.5 + 2 * step}" for step in range(11)]
 DAYS = [19844, 19856, 19881]
 """1 May, 13 May and 7 June 2024, as days since 1970."""
 ROWS = [
@@ -129,6 +130,20 @@ def test_rows_have_their_numbers_in_the_file(tmp_path: Path) -> None:
         ('"dose (mg; daily; oral)",label\n1,a\n2,b\n', ["dose (mg; daily; oral)", "label"]),
         ('"City, country";label\n1;a\n2;b\n', ["City, country", "label"]),
         ("age\n30\n40\n", ["age"]),
+        ("-512,301\n-498,322\n-530,290\n", ["column 1", "column 2"]),
+        ("1e+00,2e-01\n3e+00,4e-01\n", ["column 1", "column 2"]),
+        ("2024-01-05,17\n2024-01-06,12\n", ["column 1", "column 2"]),
+        ("2024-01-05T10:00:00Z,a\n2024-01-06T11:00:00Z,b\n", ["column 1", "column 2"]),
+        ("80 MB,3 kg\n120 MB,5 kg\n", ["column 1", "column 2"]),
+        ("Ada,30\nBo,41\n", ["column 1", "column 2"]),
+        ("1,2,a\n5,3,a\n", ["column 1", "column 2", "column 3"]),
+        ("5more,1\n2,1\n3,0\n4,0\n5more,0\n", ["column 1", "column 2"]),
+        ("5 min,10 min\n1,2\n3,4\n", ["5 min", "10 min"]),
+        ("town,2024-01,2024-02\nUlm,1,2\nBern,3,4\n", ["town", "2024-01", "2024-02"]),
+        ("town,1990,2000\nUlm,1,2\nBern,3,4\n", ["town", "1990", "2000"]),
+        ("#,label\n1,a\n2,b\n", ["#", "label"]),
+        ("# of rooms,label\n1,a\n2,b\n", ["# of rooms", "label"]),
+        (",".join(WAVES) + "\n" + "1,3," * 5 + "1\n", WAVES),
     ],
 )
 def test_the_names_of_columns_are_found(content: str, names: list[str], tmp_path: Path) -> None:
@@ -189,6 +204,8 @@ def notation(content: str, path: Path) -> tuple[str, bool]:
     [
         ("Umsatz;Quote\n1.234;0,5\n987;0,3\n", (",", True)),
         ("size\n1.234\n9.871\n", (".", False)),
+        ('size\n"1,250"\n987\n', (".", False)),
+        ("size;a\n(1,5);x\n2;y\n", (",", True)),
         ("size\n0.234\n9\n", (".", False)),
         ("version;rate\n1.2.3;0,5\n1.10.2;0,7\n", (",", True)),
         ("day\n05/01/2024\n13/01/2024\n", (".", True)),
@@ -204,7 +221,7 @@ def test_a_table_has_one_notation(content: str, expected: tuple[str, bool], tmp_
     ("content", "question", "option", "choices"),
     [
         ("Umsatz;Art\n1.234;a\n987;b\n", "Umsatz has '1.234' beside '987': is the point", "decimal", (".", ",")),
-        ('size\n"1,234"\n"9,871"\n', "size has '1,234': is the comma a decimal sign?", "decimal", (".", ",")),
+        ("size;a\n1,234;x\n9,871;y\n", "size has '1,234': is the comma a decimal sign?", "decimal", (".", ",")),
         ('parts,rate\n"1,2",0.5\n"3,14",0.7\n', "parts has '1,2', but rate has '0.5'", "decimal", (".", ",")),
         ("day,a\n05/01/2024,1\n06/01/2024,2\n", "day has '05/01/2024'", "dates", ("day-first", "month-first")),
     ],

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 from pathlib import Path
 
@@ -64,6 +65,7 @@ def test_spellings_of_a_class_are_merged(tmp_path: Path) -> None:
     assert found.users.classes == ("ill", "well")
     assert "the class 'ill' is also written 'Ill'" in found.notes
     assert prepared("a,label\n1,1.0\n2,0\n3,1\n4,10\n", tmp_path).users.classes == ("0", "1", "10")
+    assert prepared("a,label\n1,ill\n2,ill.\n3,ill\n4,b\n", tmp_path).users.classes == ("b", "ill")
     assert prepared("a,label\n1,a\n2,A\n3,b\n", tmp_path).users.classes == ("A", "a", "b")
     assert prepared("a,label\n1,+\n2,-\n3,?\n", tmp_path).users.classes == ("+", "-")
     assert prepared("a,label\n1,None\n2,flu\n3,None\n", tmp_path).users.classes == ("None", "flu")
@@ -79,10 +81,49 @@ def test_rows_without_a_label_are_skipped_and_counted(tmp_path: Path) -> None:
         prepared("age,num\n63,\n", tmp_path, label="num")
 
 
+@pytest.mark.parametrize("mark", ["NA", "-", "?", "null"])
+def test_a_mark_that_recurs_like_the_classes_is_a_question(mark: str, tmp_path: Path) -> None:
+    table = "a,label\n" + f"1,EU\n2,{mark}\n3,AS\n" * 3 + "4,\n"
+    with pytest.raises(QuestionError, match="in 3 of 9 rows: is this a class like 'EU'") as asked:
+        prepared(table, tmp_path)
+    assert (asked.value.option, asked.value.choices) == ("label_marks", ("class", "gap"))
+    assert prepared(table, tmp_path, label_marks="gap").labels == ["EU", "AS"] * 3
+    assert prepared(table, tmp_path, label_marks="class").labels == ["EU", mark, "AS"] * 3
+    assert prepared(table, tmp_path, classes=("AS", "EU", mark)).labels == ["EU", mark, "AS"] * 3
+    assert prepared(table, tmp_path, classes=("AS", "EU")).labels == ["EU", "AS"] * 3
+
+
+def test_every_character_can_be_the_next_one_of_a_text(tmp_path: Path) -> None:
+    line = "Is the day so young? But new struck nine - ay me. Sad hours seem long, was that my father"
+    data = {"x": [line[at - 40 : at] for at in range(40, len(line))], "y": [*line[40:]]}
+    path = tmp_path / "all_data.json"
+    path.write_text(json.dumps({"users": ["romeo"], "user_data": {"romeo": data}}))
+    assert prepared(path, tmp_path).labels == data["y"]
+
+
+def test_labels_are_matched_literally_with_the_classes_of_a_model_first(tmp_path: Path) -> None:
+    floats = ("0.0", "1.0", "2.0")
+    assert prepared("a,label\n1,1.0\n2,0.0\n3,2\n", tmp_path, classes=floats).labels == ["1.0", "0.0", "2.0"]
+    assert prepared("a,label\n1,1.0\n2,0.0\n", tmp_path, classes=("0", "1")).labels == ["1", "0"]
+    words = ("Yes", "no", "yes")
+    assert prepared("a,label\n1,yes\n2,Yes\n3,yes\n4,NO\n", tmp_path, classes=words).labels == [
+        "yes",
+        "Yes",
+        "yes",
+        "no",
+    ]
+
+
+def test_labelled_texts_have_the_users_of_a_column_with_this_name(tmp_path: Path) -> None:
+    found = prepared("text,label,user\n" + "".join(f"hi {at},{at % 2},u{at % 3}\n" for at in range(6)), tmp_path)
+    assert str(found.users.form) == "texts of up to 16 bytes"
+    assert [entry.user for entry in found.users.entries] == ["u0", "u1", "u2"] * 2
+
+
 def test_a_held_out_class_that_no_user_has_is_refused(tmp_path: Path) -> None:
     users = "age,income\n30,<=50K\n60,>50K\n"
-    with pytest.raises(PreparationError, match=r"has <=50K\., >50K\., which no user has; the users have <=50K, >50K"):
-        prepared(users, tmp_path, label="income", held_out="age,income\n30,<=50K.\n60,>50K.\n")
+    with pytest.raises(PreparationError, match=r"has high, low, which no user has; the users have <=50K, >50K"):
+        prepared(users, tmp_path, label="income", held_out="age,income\n30,low\n60,high\n")
     found = prepared(users, tmp_path, label="income", held_out="age,income\n30, <= 50k\n")
     assert found.held_out is not None
     assert [entry.label for entry in found.held_out.entries] == ["<=50K"]

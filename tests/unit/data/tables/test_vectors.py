@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from fedbus.data.errors import PreparationError, TableError
-from fedbus.data.examples import Examples, split_indices, standardise, write_examples
+from fedbus.data.examples import Examples, standardise, write_examples
 from fedbus.data.tables.schema import CategoryColumn, DateColumn, NumberColumn, YesNoColumn
 from tests.unit.data.tables.prepared import prepared
 
@@ -212,16 +212,6 @@ def test_a_held_out_table_is_read_with_the_schema_of_the_users(tmp_path: Path) -
         prepared(users, tmp_path, held_out=users.replace("wide", "wid"))
 
 
-def test_both_parts_of_a_split_have_at_least_one_example() -> None:
-    assert sorted(map(len, split_indices(2, 0.001, seed=0))) == [1, 1]
-    assert list(map(len, split_indices(2, 0.999, seed=0))) == [1, 1]
-    users, held_out = split_indices(50, 0.3, seed=1)
-    assert sorted(users + held_out) == list(range(50))
-    assert split_indices(50, 0.3, seed=2) != (users, held_out)
-    with pytest.raises(PreparationError, match="cannot be split"):
-        split_indices(1, 0.5, seed=0)
-
-
 def test_the_index_of_a_data_frame_is_left_out(tmp_path: Path) -> None:
     assert prepared("Unnamed: 0,a,label\n4,2,x\n1,4,y\n", tmp_path).users.columns == ("a",)
 
@@ -263,3 +253,22 @@ def test_another_table_has_numbers_in_the_same_unit_or_without_one(tmp_path: Pat
     assert found.values.tolist() == [[90, 4], [100, 5]]
     with pytest.raises(TableError, match=r"row 2, column size: '1 GB' is not a finite number in MB"):
         prepared(content, tmp_path, held_out="size,price,label\n1 GB,4 SEK,b\n2 GB,5 SEK,a\n")
+
+
+def test_a_full_stop_makes_no_other_category(tmp_path: Path) -> None:
+    found = prepared("town,label\nOslo,a\nOslo.,b\nOslo,a\nUlm,b\n", tmp_path).users
+    assert found.columns == ("town=Oslo", "town=Ulm", "town=other")
+    assert found.values[:, 0].tolist() == [1, 1, 1, 0]
+
+
+def test_amounts_are_read_as_accountants_write_them(tmp_path: Path) -> None:
+    found = prepared('sum,label\n"1,250",a\n(12.50),b\n3.5-,a\n"($1,000)",b\n', tmp_path).users
+    assert found.values[:, 0].tolist() == [1250, -12.5, -3.5, -1000]
+
+
+def test_many_notes_of_one_kind_become_one(tmp_path: Path) -> None:
+    header = "a,b,c,d,label\n"
+    found = prepared(f"{header}1,1,1,1,x\n2,2,2,2,y\n", tmp_path, held_out=f"{header}3,3,3,3,x\n")
+    assert [note for note in found.notes if "outside" in note] == [
+        "4 columns have values outside the range in the schema; for example, a: 1 value outside 1 to 2"
+    ]
