@@ -16,7 +16,6 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATIO
 from transformers.utils import cached_file
 from transformers.utils.logging import disable_progress_bar
 
-from fedbus.data.encodings import read_text
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.hub import loading
 from fedbus.artifacts.manifest import DEFAULT_KIND
@@ -25,6 +24,7 @@ from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.trained_parameters import head_parameters
 from fedbus.data.class_names import bounded, make_unique
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.files import some_of
 from fedbus.data.image_format import Resizing

@@ -11,13 +11,13 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from fedbus.data.encodings import read_text
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import bounded, make_unique
 from fedbus.data.dataset import ExampleFormat
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.image_processors import EXAMPLE, FILE_NAME, TIMM, ImageSteps, steps_of
@@ -79,7 +79,8 @@ def image_steps(
         steps = steps_of(settings, config.get("model_type", ""), channels=channels, model_size=model_size)
     else:
         # Without a file, transformers has no processor for this model.
-        steps = steps_of({"size": model_size}, channels=channels)
+        half = [0.5] * channels
+        steps = steps_of({"size": model_size, "image_mean": half, "image_std": half}, channels=channels)
         return steps, model_size
     return steps, steps.size or model_size
 

@@ -42,14 +42,15 @@ class OutputForm:
 
     def logits(self, call: Callable[[], Tensor]) -> Tensor:
         """Return logits [n, ..., classes] for the outputs that `call` computes."""
-        values = call() if self.activation is None else self._before_activation(call)
+        values: Tensor = call() if self.activation is None else self._before_activation(call)
         if self.single is None:
             return values
         values = values.reshape(-1)
         return torch.stack([torch.zeros_like(values), values], 1)
 
     def _before_activation(self, call: Callable[[], Tensor]) -> Tensor:
-        with _LastActivation() as last:
+        last = _LastActivation()
+        with last:
             outputs = call()
         if outputs is last.result:
             return last.argument

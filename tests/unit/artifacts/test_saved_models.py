@@ -34,7 +34,9 @@ def test_a_trainers_folder_stands_for_its_best_or_last_checkpoint(tmp_path):
     assert load_base(str(tmp_path / "checkpoint-2")).mean == pytest.approx((0.1, 0.2, 0.3))
 
 
-def test_a_model_without_an_image_processor_gets_a_warning():
+def test_a_model_without_an_image_processor_gets_a_warning(tmp_path):
+    tiny_model(num_channels=1).save_pretrained(tmp_path)
+    assert load_base(str(tmp_path)).mean == (0.5,)
     manifest = load_manifest(DEFAULT_DIRECTORY, verify=False)
     assert not assumed_pixels(manifest.model_copy(update={"base": {"config": {}, "processor": {"size": 28}}}))
     assert "no preprocessor_config.json" in assumed_pixels(manifest.model_copy(update={"base": {"config": {}}}))
