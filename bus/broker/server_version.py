@@ -7,8 +7,8 @@ import re
 from fedbus.bus.errors import ServerTooOldError
 
 OLDEST = (2, 12, 5)
-"""Servers before 2.12 lack atomic batches, and those before 2.11 batched direct get. Earlier releases of 2.12 fail tests
-in ``tests/broker/bus`` that delete objects or consumers while they are in use."""
+"""Servers before 2.12 lack atomic batches, and those before 2.11 batched direct get. Earlier releases of 2.12 fail
+tests in ``tests/broker/bus`` that delete objects or consumers while they are in use."""
 
 
 def check_server_version(text: str, place: str) -> None:
