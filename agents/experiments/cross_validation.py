@@ -123,7 +123,8 @@ def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool
     every = Examples(values, entries, columns=scaling.columns if scaling else (), scaling=scaling, table=manifest.table)
     if scaling is None:
         return every, False
-    unscaled = replace(every, values=values * np.array(scaling.deviation) + np.array(scaling.mean))
+    original = values * np.array(scaling.deviation) + np.array(scaling.mean)
+    unscaled = replace(every, values=original.astype(np.float32))
     (again,) = standardise([unscaled.at(range(len(dataset)))])
     return (unscaled, True) if np.allclose(again.values, dataset.examples, atol=0.01) else (every, False)
 

@@ -35,6 +35,7 @@ export const SMALL = 'small';
 /** Texts of values, by the name of their option. Other values are shown as they are. */
 const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   classes_from: Object.fromEntries(LEVELS),
+  split: { 'by-user': 'whole users', 'within-users': 'examples of every user' },
   model: {
     [SMALL]: 'a small model',
     'google/vit-base-patch16-224': 'ViT-base',
@@ -52,6 +53,7 @@ const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
   label: ['Predicted column', 'The model learns to predict this column from the others.'],
   predict: ['Predict as', 'One of several classes, or an amount.'],
   user: ['Column with users', 'The rows of one person or place train together, as on their own device.'],
+  split: ['Held out', 'A model does better for users that it has trained on than for new ones.'],
   text: ['Column with texts', 'The model learns to classify these texts.'],
   classes_from: ['Classes', 'The folders whose names are the classes.'],
   decimal: ['Decimal sign', 'The sign before the decimals of a number.'],
@@ -88,7 +90,13 @@ export const fieldFor = (
 /** Return the options that fit these data, as far as they are known. */
 export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
   if (summary === null) return [];
-  if (summary.label === '') return fieldsOfExamples(summary);
+  const fields = summary.label === '' ? fieldsOfExamples(summary) : fieldsOfRows(summary);
+  const split = fieldFor('split', [AUTOMATIC, ...same(['by-user', 'within-users'])]);
+  return summary.owners > 0 ? [...fields, split] : fields;
+}
+
+/** Return the options for the rows of a table. */
+function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
   const { label, user, columns, left_out: leftOut, quantity, decimal } = summary;
   const names = [label, user, ...[...columns, ...leftOut].map(({ name }) => name)].filter((name) => name !== '');
   const all = same([...new Set(names)]);
@@ -151,6 +159,8 @@ export function withOption(options: Options, name: string, value: string): Optio
   const { [name]: _, ...others } = options;
   // With another label, other columns are useful.
   if (name === 'label') delete (others as Record<string, unknown>).column;
+  // Without users, there is no field to take the split back.
+  if (name === 'user') delete (others as Record<string, unknown>).split;
   return value === '' ? others : { ...others, [name]: value };
 }
 

@@ -1,0 +1,53 @@
+"""Cross-validation over users."""
+
+import numpy as np
+import pytest
+
+import fedbus
+from fedbus.agents.experiments.cross_validation import plan_folds
+from fedbus.agents.run_control.data_defaults import users_in
+from fedbus.agents.run_control.run_file import RunFile
+from fedbus.agents.run_control.run_setup import RunSources
+from fedbus.data.dataset import load_dataset
+from fedbus.data.errors import PartitionError
+from fedbus.run_settings import file_of_arguments
+
+
+def visits(folder, patients=60, **options):
+    """Prepare patients whose values show who they are, and say nothing about their label."""
+    random = np.random.default_rng(0)
+    lines = [",".join(["patient", *(f"v{at}" for at in range(40)), "ill"])]
+    for patient in range(patients):
+        rows = random.normal(size=40) + random.normal(0, 0.3, (20, 40))
+        lines += [",".join([f"p{patient}", *map("{:.2f}".format, row), ("no", "yes")[patient % 2]]) for row in rows]
+    (folder / "visits.csv").write_text("\n".join(lines))
+    return fedbus.prepare(folder / "visits.csv", folder / "data", label="ill", **options)
+
+
+@pytest.mark.parametrize(
+    ("patients", "user", "folds", "problem"),
+    [
+        (6, None, 2, "needs the user of each example"),
+        (6, "patient", 7, "6 users allow 2 to 6 folds, not 7"),
+        (6, "patient", "many", "not many"),
+        (3, "patient", "users", "only p1 has the class yes"),
+    ],
+)
+def test_impossible_folds_are_refused(patients, user, folds, problem, tmp_path):
+    sources = RunSources(users=visits(tmp_path, patients, user=user).folder / "users")
+    with pytest.raises(PartitionError, match=problem):
+        plan_folds(RunFile(file_of_arguments(None, {}, None, None).config, sources), folds, tmp_path)
+
+
+@pytest.mark.large
+def test_labels_that_only_the_person_explains_are_guessed(tmp_path):
+    data = visits(tmp_path, user="patient")
+    folds = plan_folds(file_of_arguments(None, {}, data, None), 5, tmp_path)
+    assert sorted(user for fold in folds for user in fold.held_out) == sorted(f"p{at}" for at in range(60))
+    for run, held_out in folds:
+        training = load_dataset(run.sources.users)
+        assert run.config.users == len(users_in(training.manifest) - set(held_out)) == 48
+        assert np.allclose([training.examples.mean(), training.examples.std()], [0, 1], atol=1e-4)
+    result = fedbus.cross_validate(data=data, rounds=20, workers=1)
+    assert 0.35 < result.mean < 0.65
+    assert result.table()["examples"].to_list() == [240] * 5
