@@ -9,6 +9,7 @@ from pydantic import ValidationError
 
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_manifest
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.standardisation import Scaling
 from fedbus.data.tables.schema import SchemaFile, TableSchema
@@ -32,7 +33,9 @@ def read_earlier(path: Path) -> Earlier:
     """
     if path.is_file():
         try:
-            schema = SchemaFile.model_validate_json(path.read_bytes())
+            schema = SchemaFile.model_validate_json(read_text(path))
+        except UnicodeError as error:
+            raise PreparationError(f"{path} is not the schema of a table: {error}") from error
         except ValidationError as error:
             raise PreparationError(
                 f"{path} is not the schema of a table: {describe_error(error)}",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import re
 from itertools import islice
+from pathlib import Path
 from typing import NamedTuple
 
 _MARKS = (
@@ -44,6 +45,14 @@ def decode(content: bytes, encoding: str | None = None) -> Decoded:
     if "\r" in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
     return Decoded(text, decoded.note)
+
+
+def read_text(path: Path) -> str:
+    """Return the text of a file that a person may have written or edited, as `decode` reads it.
+
+    Raises OSError if the file cannot be read, and UnicodeError if it is no text.
+    """
+    return decode(path.read_bytes()).text
 
 
 def _unicode_or_windows(content: bytes) -> Decoded:

@@ -18,6 +18,7 @@ from PIL import Image
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.data.dataset import Dataset
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import ExchangeError, ImageFileError
 from fedbus.data.files import printable, some_of
 from fedbus.data.prepare import ImageSource
@@ -74,7 +75,7 @@ def _data_url(image: Any) -> str:
 
 def _read_strings(path: Path) -> dict[str, str]:
     try:
-        content = json.loads(path.read_text(encoding="utf-8-sig"))
+        content = json.loads(read_text(path))
     except (OSError, ValueError, RecursionError) as error:
         raise ExchangeError(f"cannot read {path}: {error}") from error
     if not isinstance(content, dict):

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from fedbus.bus.process.installation import install_command
 from fedbus.data.chats import Speech, speeches_in
 from fedbus.data.dataset import MAX_ID, ImageEntry
-from fedbus.data.encodings import decode
+from fedbus.data.encodings import decode, read_text
 from fedbus.data.errors import SourceMissingError, TextError
 from fedbus.data.examples import Examples
 from fedbus.data.files import AS_UTF8, files_below, printable
@@ -84,7 +84,7 @@ def open_tokenizer(source: Path | None = None) -> Tokenizer:
         if is_on_hub:
             loaded = tokenizers.Tokenizer.from_pretrained(source.as_posix())
         else:
-            loaded = tokenizers.Tokenizer.from_str(file.read_text(encoding="utf-8"))
+            loaded = tokenizers.Tokenizer.from_str(read_text(file))
     except Exception as error:
         # The library raises plain `Exception` for malformed files.
         raise TextError(

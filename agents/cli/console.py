@@ -1,5 +1,7 @@
 """The consoles of all commands: ``console`` prints to standard output, and ``errors`` to standard error."""
 
+import io
+import sys
 from typing import Any
 
 from rich.console import Console
@@ -35,6 +37,13 @@ def one_line(*parts: str | tuple[str, str], wraps: bool = False) -> Text:
 
 console = PlainConsole()
 errors = PlainConsole(stderr=True)
+
+
+def escape_unprintable() -> None:
+    """Print characters that the terminal's encoding lacks as escapes such as ``\\xfc``, instead of failing."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper) and not stream.encoding.lower().startswith("utf"):
+            stream.reconfigure(errors="backslashreplace")
 
 
 def print_notice(line: str) -> None:

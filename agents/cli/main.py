@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.cli.console import errors
+from fedbus.agents.cli.console import errors, escape_unprintable
 from fedbus.agents.cli.lazy import lazy
 from fedbus.bus.errors import FedbusError
 
@@ -126,6 +126,7 @@ def main() -> None:
     Errors that an operator can correct are printed as one line: wrong usage, invalid settings, unusable files, and
     each ``FedbusError``. Others keep their traceback.
     """
+    escape_unprintable()
     try:
         _check_variables()
         sys.exit(app(prog_name="fedbus", standalone_mode=False))

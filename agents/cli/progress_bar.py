@@ -48,7 +48,7 @@ def progress_bar(label: str, total: int | None = None) -> Iterator[ShownProgress
 @contextmanager
 def stages() -> Iterator[Callable[[str], None]]:
     """Yield a function that names the current part of some work: beside a spinner, or as a line in a log."""
-    with errors.status("loading") as status:
+    with errors.status("loading", spinner="line" if errors.options.ascii_only else "dots") as status:
         yield status.update if errors.is_terminal else print_progress
 
 

@@ -14,6 +14,7 @@ from fedbus.agents.core.labels.label_file import LabelFile
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.data.encodings import read_text
 
 
 def read_label_file(path: Path) -> LabelFile:
@@ -81,8 +82,10 @@ def read_answers(path: Path) -> dict[str, str | None]:
         raise LabelsFileError(f"{path} does not map image ids to texts: {describe_error(error)}") from None
 
 
-def _read(path: Path) -> bytes:
+def _read(path: Path) -> str:
     try:
-        return path.read_bytes()
+        return read_text(path)
+    except UnicodeError as error:
+        raise LabelsFileError(f"{path} is not a text file: {error}") from None
     except OSError as error:
         raise LabelsFileError(f"{path} cannot be read: {error.strerror}") from None

@@ -18,6 +18,7 @@ from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.schemas.run_config import DEFAULT_LABEL_MODEL
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.data.encodings import read_text
 
 _DATED = re.compile(r"-\d{4}-\d{2}-\d{2}$")
 _MILLION = 1_000_000
@@ -110,8 +111,8 @@ def read_models(path: Path | None = None) -> ModelTable:
     if path is None:
         return shipped
     try:
-        own = _table(path.read_text(encoding="utf-8"))
-    except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError) as error:
+        own = _table(read_text(path))
+    except (OSError, UnicodeError, tomllib.TOMLDecodeError) as error:
         raise _unusable(path, str(error)) from None
     except ValidationError as error:
         raise _unusable(path, describe_error(error)) from None

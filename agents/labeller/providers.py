@@ -23,6 +23,7 @@ from fedbus.agents.schemas.run_dataset import UserShard
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.values import Ref
+from fedbus.data.encodings import read_text
 
 LoadImages = Callable[[Ref], Awaitable[NDArray[np.uint8]]]
 """Function that reads a user's images: uint8 [n, height, width, channels]."""
@@ -135,6 +136,8 @@ def read_recorded(path: Path | None) -> RecordedAnswers:
     if path is None:
         raise LabelsFileError("no file of recorded labels is given", hint="set FEDBUS_LABELS_FILE to its path")
     try:
-        return RecordedAnswers(path.read_bytes(), str(path))
+        return RecordedAnswers(read_text(path).encode(), str(path))
+    except UnicodeError:
+        raise LabelsFileError(f"{path} is not JSON") from None
     except OSError as error:
         raise LabelsFileError(f"{path} cannot be read: {error.strerror}", hint="check FEDBUS_LABELS_FILE") from None

@@ -22,6 +22,7 @@ from fedbus.agents.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.data.encodings import read_text
 
 HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
 # To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:
@@ -110,10 +111,10 @@ def read_toml(path: Path) -> dict[str, Any]:
         RunFileError: the file cannot be read, or is not valid.
     """
     try:
-        return tomllib.loads(path.read_text(encoding="utf-8"))
+        return tomllib.loads(read_text(path))
     except OSError as error:
         raise RunFileError(f"{path} cannot be read: {error.strerror or error}") from None
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+    except (tomllib.TOMLDecodeError, UnicodeError) as error:
         raise RunFileError(f"{path} is not a valid TOML file: {error}") from None
 
 

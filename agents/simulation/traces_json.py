@@ -12,7 +12,7 @@ from typing import Any
 
 from fedbus.agents.simulation.fleet_spec import DAY_S, FleetError
 from fedbus.agents.simulation.traces_columns import meaning_of
-from fedbus.data.encodings import decode
+from fedbus.data.encodings import read_text
 from fedbus.data.tables.files import MAX_BYTES
 from fedbus.data.tables.table import Table, as_column
 
@@ -55,7 +55,7 @@ def read_devices(path: Path) -> Table | None:
     if not start.replace(b"\0", b"").lstrip(b"\xef\xbb\xbf\xff\xfe \r\n\t").startswith((b"{", b"[")):
         return None
     try:
-        content = json.loads(decode(path.read_bytes()).text)
+        content = json.loads(read_text(path))
     except (ValueError, RecursionError):
         return None
     if isinstance(content, Mapping):

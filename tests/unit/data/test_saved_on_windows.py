@@ -1,0 +1,34 @@
+"""Files that people write are read in every encoding that Windows saves, and names print on any terminal."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from fedbus.agents.labeller.label_file import read_answers
+from fedbus.agents.run_control.run_file import read_toml
+from fedbus.data.class_names import read_class_names
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "cp1252"])
+@pytest.mark.parametrize(
+    ("read", "text", "expected"),
+    [
+        (read_toml, '# für mich\nusers = 3\nname = "Käse"\n', {"users": 3, "name": "Käse"}),
+        (read_class_names, "Käse\nBrot\n", ("Käse", "Brot")),
+        (read_answers, '{\n"a.png": "Käse"}\n', {"a.png": "Käse"}),
+    ],
+)
+def test_a_file_has_the_same_content_in_each_encoding(read, text, expected, encoding, tmp_path):
+    (tmp_path / "file").write_text(text, encoding=encoding, newline="\r\n")
+    assert read(tmp_path / "file") == expected
+
+
+def test_a_terminal_with_ascii_only_gets_escapes(tmp_path):
+    rows = "".join(f"{at * at % 17}.5,{('Käse', 'Brot')[at % 2]}\n" for at in range(20))
+    (tmp_path / "t.csv").write_text(f"size,label\n{rows}", encoding="utf-8")
+    command = [sys.executable, "-m", "fedbus", "data", "prepare", "t.csv", "-o", "out"]
+    environment = {**os.environ, "PYTHONIOENCODING": "ascii", "FORCE_COLOR": "1"}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, timeout=120, check=True)
+    assert rb"Brot, K\xe4se" in done.stdout
