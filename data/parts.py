@@ -90,7 +90,7 @@ def _lack(training: Part, other: Part, options: SourceOptions) -> str:
     if isinstance(training, Table) and isinstance(other, Table):
         training = training.naming(options.column_names)
         other = other.naming(training.columns)
-        label = options.label or training.label or usual_label(training.columns)
+        label = options.label or training.label or usual_label(training.columns) or ""
         if label in other.columns and other.columns[label].ndim == 1 and not any(other.texts(label, "--label")):
             return "labels"
         needed = [label] if label in training.columns else list(training.columns)

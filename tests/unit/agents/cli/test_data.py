@@ -87,14 +87,12 @@ def test_images_with_the_classes_of_the_default_model_keep_its_format(tmp_path: 
         assert ("in spite of --for-new-model" in result.stdout) == bool(options)
 
 
-def test_who_parted_the_pictures_already_is_told_how_to_keep_them_apart(tmp_path: Path) -> None:
+def test_a_folder_for_validation_is_held_out_if_there_is_no_test_part(tmp_path: Path) -> None:
     for part in ("train", "val"):
         save(picture(1), tmp_path / part / "spoon" / "1.jpg")
-    line, _ = [
-        line for line in run("prepare", tmp_path, "-o", tmp_path / "out").stdout.splitlines() if "  fedbus" in line
-    ]
-    told = parsed(line)
-    assert (told["source"], told["held_out"]) == (tmp_path / "train", str(tmp_path / "val"))
+    assert "its validation part is held out" in run("prepare", tmp_path, "-o", tmp_path / "out").stdout
+    sources = [load_dataset(tmp_path / "out" / name).manifest.images[0].source for name in ("users", "held_out")]
+    assert sources == ["train/spoon/1.jpg", "val/spoon/1.jpg"]
 
 
 def parsed(line: str) -> dict[str, Any]:
