@@ -11,9 +11,10 @@ from typing import Annotated
 from pydantic import AfterValidator
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, ClassName
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import ClassNamesError, PreparationError
 from fedbus.data.files import some_of
-from fedbus.data.tables.marks import folded, plain, short
+from fedbus.data.tables.marks import folded, plain_label, short, without_stop
 
 _HINT = "write one class name per line, or a JSON list, or a JSON object from index to name"
 
@@ -86,7 +87,8 @@ class ClassLookup:
     def find(self, label: str) -> tuple[str, ...]:
         """Return the classes with this name: none, one, or several.
 
-        If no name matches, ignore case, blanks, and how accents are encoded.
+        If no name matches, ignore case, blanks, a full stop at the end, the `.0` of whole numbers, and how accents are
+        encoded.
         """
         if label in self._classes:
             return (label,)
@@ -95,7 +97,7 @@ class ClassLookup:
 
 def _compared(name: str) -> str:
     # macOS stores the accents of file names as separate characters.
-    return folded(plain(name))
+    return folded(without_stop(plain_label(name)))
 
 
 def as_classes(labels: Iterable[str], classes: Sequence[str]) -> list[str]:
@@ -138,7 +140,7 @@ def read_class_names(path: Path) -> tuple[str, ...]:
     too long one.
     """
     try:
-        text = path.read_bytes().decode("utf-8-sig")
+        text = read_text(path)
     except (OSError, ValueError) as error:
         raise ClassNamesError(f"cannot read class names from {path}: {error}", hint=_HINT) from None
     try:

@@ -48,10 +48,10 @@ _AMBIGUOUS = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s
 """A number that may have a decimal sign, or one between thousands."""
 
 
-def _signed(text: str) -> str:
+def _signed(text: str, *, whole: bool = False) -> str:
     """Return a text with a leading minus if it is negative in the notation of accountants: `(12.50)` or `12.50-`."""
-    # Whole numbers with a minus behind them are grades or open ranges, such as `2-` and `65-`.
-    if text.endswith("-") and ("." in text or "," in text):
+    # Whole numbers such as `2-` and `65-` may be grades or open ranges, so they count only with `whole`.
+    if text.endswith("-") and (whole or "." in text or "," in text):
         return f"-{text[:-1]}"
     return f"-{text[1:-1]}" if text.startswith("(") and text.endswith(")") else text
 
@@ -71,8 +71,12 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
     numbers = np.array(pandas.to_numeric(pandas.Series(known, dtype=object), errors="coerce"), np.float64)
     # pandas reads codes such as 01234, too.
     numbers[[index for index, value in enumerate(known) if isinstance(value, str) and is_code(value)]] = np.nan
-    for index in np.flatnonzero(np.isnan(numbers)).tolist():
-        if isinstance(values[index], str) and (match := _NUMBERS[decimal].fullmatch(_signed(values[index]))):
+    texts = {
+        index: values[index] for index in np.flatnonzero(np.isnan(numbers)).tolist() if isinstance(values[index], str)
+    }
+    has_minus_behind = any(text.endswith("-") and decimal in text for text in texts.values())
+    for index, text in texts.items():
+        if match := _NUMBERS[decimal].fullmatch(_signed(text, whole=has_minus_behind)):
             sign, whole, rest = match["sign"].replace("−", "-"), match["whole"] or "0", match["rest"]
             numbers[index] = float(sign + whole.replace(match["group"] or " ", "") + rest.replace(",", "."))
     numbers[~(np.abs(numbers) <= np.finfo(np.float32).max)] = np.nan

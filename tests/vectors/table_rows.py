@@ -24,7 +24,7 @@ DATE = DateColumn(name="c", first="2020-02-28")
 JOB = CategoryColumn(name="c", categories=("Nurse", "cook", "none", "Élève"))
 ENGLISH, GERMAN = Notation(), Notation(",", day_first=True)
 NUMBERS = (
-    "7 -7 −7 +7 0 0.5 .5 5. 1e3 1.5E-3 1,234 1,234.5 12,345,678 1'234 12% €5 $1,000.50 1234567.125 (1,234.5) 3.5- 3-"
+    "7 -7 −7 +7 0 0.5 .5 5. 1e3 1.5E-3 1,234 1,234.5 12,345,678 1'234 12% €5 $1,000.50 1234567.125 (1,234.5) 3.5-"
 )
 COMMAS = "7 -7,5 0,5 ,5 1.234 1.234,5 12.345.678 1,5e3 1’000"
 DATES = (

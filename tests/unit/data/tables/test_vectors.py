@@ -262,8 +262,8 @@ def test_a_full_stop_makes_no_other_category(tmp_path: Path) -> None:
 
 
 def test_amounts_are_read_as_accountants_write_them(tmp_path: Path) -> None:
-    found = prepared('sum,label\n"1,250",a\n(12.50),b\n3.5-,a\n"($1,000)",b\n', tmp_path).users
-    assert found.values[:, 0].tolist() == [1250, -12.5, -3.5, -1000]
+    found = prepared('sum,label\n"1,250",a\n(12.50),b\n3.5-,a\n"($1,000)",b\n2-,a\n', tmp_path).users
+    assert found.values[:, 0].tolist() == [1250, -12.5, -3.5, -1000, -2]
 
 
 def test_many_notes_of_one_kind_become_one(tmp_path: Path) -> None:
