@@ -11,16 +11,13 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath, PureWindowsPath
 
 from fedbus.data.errors import ArchiveError
-from fedbus.data.files import printable, size_text
+from fedbus.data.files import MAX_RATIO, printable, size_text
 from fedbus.data.tables.marks import quoted, short
 
 MAX_FILES = 200_000
 """Most files in an archive. ImageNet's validation images are 50,000."""
 MAX_BYTES = 20_000_000_000
 """Most bytes of an archive's files together, which have to fit on the disk beside the archive."""
-MAX_RATIO = 250
-"""Most unpacked bytes for each packed one. Tables shrink to about a tenth and blank images to a hundredth. An archive
-that was made to fill disks reaches a thousand."""
 HARMLESS_BYTES = 100_000_000
 """Unpacked bytes up to which the ratio is not checked, because every disk has room for them."""
 _BLOCK = 1 << 20

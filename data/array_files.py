@@ -20,10 +20,9 @@ from numpy.typing import NDArray
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import install_command
-from fedbus.data.archives import MAX_RATIO
 from fedbus.data.conversions import conversion
 from fedbus.data.errors import SourceMissingError, TableError
-from fedbus.data.files import size_text
+from fedbus.data.files import MAX_RATIO, size_text
 from fedbus.data.part_names import TEST, TRAIN, VALIDATION
 from fedbus.data.pickles import ForeignObjectError, PickledArray, load_pickle
 

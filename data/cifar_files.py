@@ -10,9 +10,9 @@ import numpy as np
 
 from fedbus.data.array_files import MAX_BYTES, Arrays, array_format, read_arrays
 from fedbus.data.errors import TableError
+from fedbus.data.named_arrays import arranged
 from fedbus.data.part_names import TEST, TRAIN
 from fedbus.data.source_options import SourceOptions
-from fedbus.data.tables.named_arrays import arranged
 from fedbus.data.tables.table import Table
 
 _BATCH = re.compile(r"(data_batch_\d|test_batch|train|test)(\.bin|\.mat)?")

@@ -14,6 +14,9 @@ _SYSTEM = {
 """Lower-case names of files and folders that macOS, Windows, Linux and network drives add to people's folders."""
 AS_UTF8 = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
 """Hint for a text in an unknown encoding."""
+MAX_RATIO = 250
+"""Most unpacked bytes for each packed one. Tables shrink to about a tenth and blank images to a hundredth. An archive
+that was made to fill disks reaches a thousand."""
 
 
 class ListedPath(NamedTuple):

@@ -19,20 +19,20 @@ from fedbus.data.files import files_below, printable, some_of
 from fedbus.data.image_files import image_suffixes
 from fedbus.data.image_folders import find_parts
 from fedbus.data.mnist_files import is_mnist_images, read_mnist_folder
+from fedbus.data.named_arrays import is_label_name
 from fedbus.data.named_images import file_column, table_of
 from fedbus.data.part_names import WHOLE, group_by_part, part_name
 from fedbus.data.parts import Part
 from fedbus.data.prepare import ImageSource, folder_roles, folder_sources
+from fedbus.data.row_files import read_row_files
 from fedbus.data.source_options import TEXT_OPTIONS, Note, SourceOptions
+from fedbus.data.table_folders import read_tables
 from fedbus.data.table_or_text import check_prose
 from fedbus.data.table_use import possible_labels
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.files import has_table, read_table
-from fedbus.data.tables.folders import read_tables
 from fedbus.data.tables.label import usual_label
-from fedbus.data.tables.named_arrays import is_label_name
 from fedbus.data.tables.notation import Notation
-from fedbus.data.tables.row_files import read_row_files
 from fedbus.data.tables.table import Table
 from fedbus.data.texts import is_text, read_texts
 

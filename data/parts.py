@@ -13,7 +13,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.part_names import TEST, TRAIN, VALIDATION, WHOLE
 from fedbus.data.prepare import ImageSource
 from fedbus.data.source_options import Note, SourceOptions
-from fedbus.data.tables.folders import join_tables
+from fedbus.data.table_folders import join_tables
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.marks import folded
 from fedbus.data.tables.table import Table

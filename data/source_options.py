@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Literal
 
 from fedbus.data.errors import PreparationError
+from fedbus.data.tables.label import LabelMarks
 from fedbus.data.tables.notation import Decimal
 
 Gaps = Literal["skip", "fill"]
@@ -15,7 +16,6 @@ Predict = Literal["classes", "quantity"]
 Dates = Literal["day-first", "month-first"]
 Split = Literal["by-user", "within-users"]
 ReadAs = Literal["table", "text"]
-LabelMarks = Literal["class", "gap"]
 Note = Callable[[str], object]
 """Takes a sentence about what was guessed, merged, skipped or left out."""
 TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")

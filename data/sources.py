@@ -21,10 +21,12 @@ from fedbus.data.hf_saved import image_sources, is_saved, read_saved
 from fedbus.data.image_files import open_upright
 from fedbus.data.labelled_texts import texts_to_classify, usual_length
 from fedbus.data.mnist_files import is_mnist_images, read_mnist
+from fedbus.data.named_arrays import array_parts
 from fedbus.data.named_images import named_images
 from fedbus.data.part_names import WHOLE
 from fedbus.data.parts import Part, choose_parts, merge_parts
 from fedbus.data.prepare import ImageSource
+from fedbus.data.row_files import read_beside
 from fedbus.data.source_options import TEXT_OPTIONS, Note, SourceOptions
 from fedbus.data.splits import Splitter
 from fedbus.data.table_examples import (
@@ -42,8 +44,6 @@ from fedbus.data.table_rows import labels_of
 from fedbus.data.table_use import TableUse, find_use
 from fedbus.data.tables.files import read_table
 from fedbus.data.tables.marks import count_of
-from fedbus.data.tables.named_arrays import array_parts
-from fedbus.data.tables.row_files import read_beside
 from fedbus.data.tables.table import Table
 from fedbus.data.texts import (
     PADDING,

@@ -30,9 +30,10 @@ from fedbus.data import json_files
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.fashion_mnist_source import DEFAULT_SOURCE
 from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
-from fedbus.data.source_options import Dates, Gaps, LabelMarks, Predict, ReadAs, SourceOptions, Split
+from fedbus.data.source_options import Dates, Gaps, Predict, ReadAs, SourceOptions, Split
 from fedbus.data.sources import TOKENS
 from fedbus.data.splits import MIN_USERS
+from fedbus.data.tables.label import LabelMarks
 from fedbus.data.tables.notation import Decimal
 
 PICTURES = "pictures"

@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median
+from typing import Literal
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
 from fedbus.data.files import some_of
-from fedbus.data.source_options import LabelMarks
 from fedbus.data.tables.content import Content
 from fedbus.data.tables.dialect import is_value
 from fedbus.data.tables.marks import folded, is_gap, plain, plain_label, quoted, short, summarised, without_stop
 from fedbus.data.tables.usefulness import is_id, is_row_number
 
+LabelMarks = Literal["class", "gap"]
 LABELS = ("label", "labels", "class", "target", "y")
 """Column names that are recognised as the label, in lower or upper case."""
 MAX_LEVELS = 1_000

@@ -15,12 +15,12 @@ from numpy.typing import NDArray
 from fedbus.data.array_files import array_format
 from fedbus.data.errors import QuestionError, TableError
 from fedbus.data.files import some_of
+from fedbus.data.named_arrays import arranged
 from fedbus.data.part_names import TRAIN, WHOLE, part_name
 from fedbus.data.source_options import SourceOptions
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.dates import days_as_dates
 from fedbus.data.tables.files import read_table
-from fedbus.data.tables.named_arrays import arranged
 from fedbus.data.tables.notation import Decimal, Notation, find_notation
 from fedbus.data.tables.table import Table, join_columns
 

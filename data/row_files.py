@@ -18,10 +18,10 @@ from fedbus.data.class_names import make_unique
 from fedbus.data.encodings import decode
 from fedbus.data.errors import TableError
 from fedbus.data.files import some_of
+from fedbus.data.named_arrays import arranged, is_label_name, user_among
 from fedbus.data.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.source_options import SourceOptions
 from fedbus.data.tables.files import ENDINGS, MAX_BYTES, has_table, read_table
-from fedbus.data.tables.named_arrays import arranged, is_label_name, user_among
 from fedbus.data.tables.table import Table, as_text
 
 _NAMES_BYTES = 1 << 20
