@@ -77,7 +77,12 @@ def prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bo
         for note in () if has_labels else notes:
             print_line(note)
         command = prepare_command(
-            replace(request, out=Path("DIR"), for_new_model=request.for_new_model and source.is_dir())
+            replace(
+                request,
+                out=Path("DIR"),
+                held_out=HELD_OUT_SHARE,
+                for_new_model=request.for_new_model and source.is_dir(),
+            )
         )
         print_line(f"To change what is held out, add the option to this command, and use --data DIR/{USERS}:")
         print_line(f"  {command}")
