@@ -59,7 +59,7 @@ class Images(_Input):
             height, width = sides(_size(self.size))
             raise ExportError(
                 f"fedbus prepares images with 1 or 3 channels, not {channels}",
-                hint=_as_vectors((channels, height, width)),
+                hint=f"for photos, pass channels=3; otherwise {_as_vectors((channels, height, width))}",
             )
         mean, std = (decimal_numbers(getattr(self, name), f"the {name} of fedbus.Images") for name in ("mean", "std"))
         _replace(self, size=_size(self.size), channels=channels, mean=mean, std=std)

@@ -92,3 +92,10 @@ NETWORK = torch.nn.Linear(4, 3)
 def test_an_impossible_description_is_refused_at_once(create: Callable[[], object], reason: str) -> None:
     with pytest.raises(ExportError, match=reason):
         create()
+
+
+@pytest.mark.parametrize("declare", [lambda: Images((1, 128), channels=9), lambda: Vectors((9, 128))])
+def test_windows_of_many_sensors_are_refused_with_the_vectors_that_work(declare):
+    with pytest.raises(ExportError) as refused:
+        declare()
+    assert "fedbus.Vectors(1152)" in refused.value.hint
