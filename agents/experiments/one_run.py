@@ -18,6 +18,7 @@ from fedbus.agents.experiments.user_accuracies import write_users
 from fedbus.agents.run_control.data_models import with_setting_names
 from fedbus.agents.schemas.events import ModelEvaluated
 from fedbus.agents.simulation.simulate import SimulationOptions, complete, simulate
+from fedbus.agents.simulation.workers import use_one_thread
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 
@@ -52,6 +53,7 @@ def run_in_process(connection: Connection, run: PlannedRun, name: str, path: Pat
     # Ctrl-C reaches all processes of the terminal. The parent ends this one itself.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     end_with(parent)
+    use_one_thread()
 
     def watch(stored: Stored) -> None:
         if isinstance(data := stored.event.data, ModelEvaluated):

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from fedbus.agents.simulation.learner import EngineLearner, RoundInputs, Trained
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import find
+from fedbus.data.files import some_of
 
 
 class TrainingFunctionError(FedbusError):
@@ -39,6 +39,7 @@ class UserTask:
         seed: Seed for random choices. It differs between users and rounds.
         labels: The class of each example, or None for examples without a label.
         learning_rate: Learning rate of the round.
+        shapes: The name and shape of each trainable tensor, in the order in which the parameters contain them.
         state: What the function returned as the user's state in their previous task, or None.
         control: The server's control variate with the strategy ``scaffold``, or None if it is all zeros.
     """
@@ -51,6 +52,7 @@ class UserTask:
     _decode: Callable[[], Tensor]
     state: Vector | None = None
     control: Vector | None = None
+    shapes: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
 
     @cached_property
     def examples(self) -> Tensor:
@@ -103,6 +105,7 @@ class CustomLearner(EngineLearner):
     ) -> None:
         super().__init__(kind, dataset, manifest, contents, folder)
         self._train, self._keeps_states = train, keeps_states
+        self._shapes = {tensor.name: tensor.shape for tensor in manifest.trainable}
 
     @property
     def engine(self) -> str:
@@ -141,24 +144,24 @@ class CustomLearner(EngineLearner):
             decode,
             state=shared.state_of(task.user),
             control=None if control is None else control[: len(base)],
+            shapes=self._shapes,
         )
         try:
-            result = self._train(base, user)
+            # Torch trains in place, in the memory of the array that it was given.
+            result = self._train(base.copy(), user)
         except TrainingFunctionError:
             raise
         except Exception as error:
-            failure = TrainingFunctionError(
+            raise TrainingFunctionError(
                 f"the training function failed for {task.user}: {type(error).__name__}: {error}"
-            )
-            # A worker process cannot send the traceback itself.
-            failure.add_note(traceback.format_exc())
-            raise failure from None
+            ) from error
         trained, state = result if isinstance(result, tuple) and len(result) == 2 else (result, None)
         if not isinstance(trained, np.ndarray) or trained.shape != base.shape or trained.dtype != np.float32:
             found = f"{trained.dtype} {trained.shape}" if isinstance(trained, np.ndarray) else type(trained).__name__
+            tensors = some_of([f"{name} {shape}" for name, shape in self._shapes.items()])
             raise TrainingFunctionError(
-                f"the training function returned {found}, and the model has float32 ({len(base)},)",
-                hint="return the trained parameters in the order of the parameters that the function gets",
+                f"the training function returned {found}, and the model has float32 ({len(base)},): {tensors}",
+                hint="return one numpy array with these tensors, flattened, in the order of task.shapes",
             )
         if state is not None and not self._keeps_states:
             raise TrainingFunctionError(

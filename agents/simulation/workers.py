@@ -1,6 +1,6 @@
 """Train and evaluate in worker processes, one for each core.
 
-They are forked from this process, so they share the memory of the examples and of the open model.
+Forked workers share the memory of the examples and of the open model. Fresh ones get a copy (``fresh_process.py``).
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import multiprocessing
 import os
+import pickle
 import queue
 import signal
 import sys
@@ -17,10 +18,12 @@ import warnings
 from collections import deque
 from collections.abc import Iterator, Sequence
 from multiprocessing.connection import Connection, wait
+from multiprocessing.process import BaseProcess
 from typing import Any
 
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.schemas.events import TaskAssigned
+from fedbus.agents.simulation.fresh_process import ONE_THREAD, FreshProcess, copy_of
 from fedbus.agents.simulation.learner import Learner, RoundInputs, TrainedUpdate, Vector
 from fedbus.bus.errors import FedbusError
 
@@ -32,6 +35,8 @@ JOBS_PER_WORKER = 4
 """Jobs into which the tasks of a round are split for each worker, so that all end at about the same time."""
 END_S = 5.0
 """Seconds until a worker that does not end is killed."""
+CHECK_S = 1.0
+"""Seconds between checks whether the workers still run. A process that one has started can keep its connection open."""
 
 
 class WorkerFailedError(FedbusError):
@@ -40,32 +45,66 @@ class WorkerFailedError(FedbusError):
     code = "worker_failed"
 
 
+class NotCopiedError(Exception):
+    """A fresh worker cannot get a copy of the learner."""
+
+
 class Workers:
     """Worker processes that carry out jobs: the tasks of several users, or the evaluation of a model.
 
     Use it as a context manager, which ends the processes.
+
+    Args:
+        forks: whether the learner works in a forked process.
+
+    Raises:
+        NotCopiedError: the learner cannot be pickled, or a fresh worker cannot load it.
     """
 
-    def __init__(self, learner: Learner, count: int) -> None:
+    def __init__(self, learner: Learner, count: int, *, forks: bool) -> None:
         self._learner = learner
         self._waiting = deque[tuple[int, Any]]()
         self._held: dict[Connection, int] = {}
-        self._processes: dict[Connection, multiprocessing.process.BaseProcess] = {}
+        self._processes: dict[Connection, BaseProcess | FreshProcess] = {}
         self._results: dict[int, Any] = {}
         self._next_job = 0
         self._evaluations = deque[int]()
-        # A worker that is not forked gets a copy of the examples, and opens the model itself.
-        context: Any = multiprocessing.get_context(START_METHOD)
+        try:
+            if forks and START_METHOD == "fork":
+                self._fork(count)
+            else:
+                self._start_fresh(count)
+        except BaseException:
+            self.__exit__()
+            raise
+
+    def _fork(self, count: int) -> None:
+        context = multiprocessing.get_context("fork")
         for _ in range(count):
             here, there = context.Pipe()
-            arguments = (there, learner, (here, *self._processes))
-            process = context.Process(target=_work, args=arguments, daemon=True)
-            with warnings.catch_warnings():
+            process = context.Process(target=_work, args=(there, self._learner, (here, *self._processes)), daemon=True)
+            with there, warnings.catch_warnings():
                 # Python warns of any thread. Those of numpy's matrix products survive a fork.
                 warnings.simplefilter("ignore", DeprecationWarning)
                 process.start()
-            there.close()
             self._processes[here], self._held[here] = process, 0
+
+    def _start_fresh(self, count: int) -> None:
+        try:
+            copy = copy_of(self._learner)
+        except Exception as error:
+            raise NotCopiedError(f"{type(error).__name__}: {error}") from None
+        for _ in range(count):
+            here, there = multiprocessing.Pipe()
+            with there:
+                self._processes[here], self._held[here] = FreshProcess(there), 0
+        for connection in self._processes:
+            with self._explained(connection):
+                connection.send_bytes(copy)
+        for connection in self._processes:
+            with self._explained(connection):
+                if problem := connection.recv():
+                    raise NotCopiedError(problem)
 
     def __enter__(self) -> Workers:
         return self
@@ -75,7 +114,7 @@ class Workers:
             connection.close()
         for process in self._processes.values():
             process.join(END_S)
-            if process.is_alive():
+            if process.exitcode is None:
                 process.kill()
                 process.join()
 
@@ -121,18 +160,20 @@ class Workers:
 
     def _result(self, job: int) -> Any:
         while job not in self._results:
-            for connection in wait(list(self._held)):
-                assert isinstance(connection, Connection)
-                with self._explained(connection):
-                    number, result = connection.recv()
-                self._held[connection] -= 1
-                if isinstance(result, str):
-                    raise WorkerFailedError(f"a worker process failed:\n{result}")
-                if isinstance(result, FedbusError):
-                    raise result
-                self._results[number] = result
+            ready = wait(list(self._held), CHECK_S)
+            for connection, process in self._processes.items():
+                if connection in ready:
+                    with self._explained(connection):
+                        number, result = connection.recv()
+                    self._held[connection] -= 1
+                    self._results[number] = result
+                elif not ready and process.exitcode is not None:
+                    raise _ended(process)
             self._hand_out()
-        return self._results.pop(job)
+        result = self._results.pop(job)
+        if isinstance(result, FedbusError):
+            raise result
+        return result
 
     @contextlib.contextmanager
     def _explained(self, connection: Connection) -> Iterator[None]:
@@ -140,20 +181,38 @@ class Workers:
         try:
             yield
         except (EOFError, OSError):
-            process = self._processes[connection]
-            process.join(END_S)
-            hint = "its memory was probably exhausted: use fewer workers" if process.exitcode == -signal.SIGKILL else ""
-            raise WorkerFailedError(f"a worker process ended with exit code {process.exitcode}", hint=hint) from None
+            raise _ended(self._processes[connection]) from None
 
 
-def _work(connection: Connection, learner: Learner, inherited: Sequence[Connection]) -> None:
+def _ended(process: BaseProcess | FreshProcess) -> WorkerFailedError:
+    process.join(END_S)
+    hint = "its memory was probably exhausted: use fewer workers" if process.exitcode == -signal.SIGKILL else ""
+    return WorkerFailedError(f"a worker process ended with exit code {process.exitcode}", hint=hint)
+
+
+def work_on_copy(descriptor: int) -> None:
+    """Receive a learner in a fresh process, answer why it cannot be loaded or with an empty text, and work."""
+    connection = Connection(descriptor)
+    with contextlib.suppress(EOFError, ConnectionError):
+        copy = connection.recv_bytes()
+        try:
+            learner = pickle.loads(copy)
+        except Exception as error:
+            connection.send(f"{type(error).__name__}: {error}")
+            return
+        del copy
+        connection.send("")
+        _work(connection, learner)
+
+
+def _work(connection: Connection, learner: Learner, inherited: Sequence[Connection] = ()) -> None:
     """Carry out jobs until the simulation closes the connection."""
     # Ctrl-C reaches all processes of the terminal. The simulation ends its workers itself.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     for other in inherited:
         # As long as a copy of the other end is open, a worker does not notice that the simulation has ended.
         other.close()
-    _use_one_thread()
+    use_one_thread()
     jobs = queue.SimpleQueue[tuple[int, Any]]()
     threading.Thread(target=_receive, args=(connection, jobs), daemon=True).start()
     while True:
@@ -161,8 +220,10 @@ def _work(connection: Connection, learner: Learner, inherited: Sequence[Connecti
         result: Any
         try:
             result = list(learner.train(*job)) if isinstance(job, tuple) else learner.scores(job)
-        except Exception as error:
-            result = error if isinstance(error, FedbusError) else traceback.format_exc()
+        except FedbusError as error:
+            result = error
+        except Exception:
+            result = WorkerFailedError(f"a worker process failed:\n{traceback.format_exc()}")
         connection.send((number, result))
 
 
@@ -175,14 +236,17 @@ def _receive(connection: Connection, jobs: queue.SimpleQueue[tuple[int, Any]]) -
         while True:
             jobs.put(connection.recv())
     except (EOFError, OSError):
+        if os.getpgrp() == os.getpid():
+            # A fresh worker also ends the processes that a training function has started.
+            os.killpg(0, signal.SIGTERM)
         os._exit(0)
 
 
-def _use_one_thread() -> None:
-    """Let each worker use one core, also in a training function with torch.
+def use_one_thread() -> None:
+    """Let a forked process use one core.
 
     The threads of OpenMP do not survive a fork, and torch would wait for them without end.
     """
-    os.environ["OMP_NUM_THREADS"] = "1"
+    os.environ.update(ONE_THREAD)
     if (torch := sys.modules.get("torch")) is not None:
         torch.set_num_threads(1)

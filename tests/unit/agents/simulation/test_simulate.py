@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import signal
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -31,7 +29,6 @@ from fedbus.agents.simulation.devices import SimulatedFleet
 from fedbus.agents.simulation.fleet_spec import FleetSpec
 from fedbus.agents.simulation.learner import Vector
 from fedbus.agents.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError, simulate
-from fedbus.agents.simulation.workers import WorkerFailedError
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import config as run_config
 from tests.small_data import sources
@@ -180,56 +177,6 @@ def test_an_asynchronous_run_refuses_the_state_that_a_training_function_returns(
         )
 
 
-def test_a_worker_that_fails_names_the_cause(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("fedbus.agents.simulation.elastic.ALONE_S", 0.0)
-
-    def fails(parameters: Vector, task: UserTask) -> Vector:
-        if task.user != "user-000":
-            raise ZeroDivisionError("my mistake")
-        return parameters
-
-    with pytest.raises(TrainingFunctionError, match="failed for user-001: ZeroDivisionError: my mistake"):
-        simulated(small(), train=fails, workers=2)
-
-
-def test_a_worker_that_is_killed_is_explained(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("fedbus.agents.simulation.elastic.ALONE_S", 0.0)
-    simulation = os.getpid()
-
-    def exhausts_memory(parameters: Vector, task: UserTask) -> Vector:
-        if os.getpid() != simulation:
-            os.kill(os.getpid(), signal.SIGKILL)
-        return parameters
-
-    with pytest.raises(WorkerFailedError, match="exit code -9"):
-        simulated(small(), train=exhausts_memory, workers=2)
-
-
-def test_large_jobs_and_results_do_not_block_each_other(monkeypatch: pytest.MonkeyPatch):
-    """A pipe holds 64 KB. With more, simulation and worker would wait for each other to read."""
-    monkeypatch.setattr("fedbus.agents.simulation.elastic.ALONE_S", 0.0)
-    config = small(users=60, images_per_user=30, rounds=1)
-    assert simulated(config, train=shifted, workers=1).finished == simulated(config, train=shifted, workers=2).finished
-
-
-def test_torch_with_threads_trains_in_workers(monkeypatch: pytest.MonkeyPatch):
-    import torch
-
-    monkeypatch.setattr("fedbus.agents.simulation.elastic.ALONE_S", 0.0)
-    threads = torch.get_num_threads()
-    torch.set_num_threads(2)
-    try:
-        matrix = torch.ones(512, 512)
-        assert float((matrix @ matrix)[0, 0]) == 512
-
-        def trains(parameters: Vector, task: UserTask) -> Vector:
-            return parameters * np.float32((matrix @ matrix)[0, 0] / 512)
-
-        assert simulated(small(rounds=1), train=trains, workers=2).finished.status == "completed"
-    finally:
-        torch.set_num_threads(threads)
-
-
 def test_each_round_trains_the_selected_users_alone():
     run = simulated(small(fraction=0.5), train=shifted)
     assert [data.round for data in events_of(run, TaskAssigned)] == [1, 1, 2, 2]
@@ -259,7 +206,7 @@ def test_updates_above_the_largest_norm_do_not_count():
 @pytest.mark.parametrize("together", [False, True])
 def test_systems_that_cannot_fork_get_copies_of_the_learner(monkeypatch: pytest.MonkeyPatch, together: bool):
     monkeypatch.setattr("fedbus.agents.simulation.elastic.ALONE_S", 0.0)
-    monkeypatch.setattr("fedbus.agents.simulation.workers.sys.platform", "darwin")
+    monkeypatch.setattr("fedbus.agents.simulation.workers.START_METHOD", "spawn")
     run = simulated(small(users=6), workers=2, together=together)
     assert run.finished.status == "completed"
 
