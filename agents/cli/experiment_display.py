@@ -12,7 +12,7 @@ from rich.live import Live
 from fedbus.agents.cli.console import errors, one_line
 from fedbus.agents.cli.interruption import Interruption
 from fedbus.agents.cli.terminal_layout import bar, clock, is_plain
-from fedbus.agents.experiments.execution import RunDone, Step
+from fedbus.agents.experiments.execution import RunDone, RunElsewhere, Step
 from fedbus.agents.experiments.planned_run import PlannedRun
 from fedbus.agents.experiments.progress import ExperimentProgress
 from fedbus.agents.schemas.counting import number_of
@@ -64,6 +64,10 @@ class ExperimentDisplay:
     def apply(self, step: Step) -> None:
         """Show a step."""
         self.progress.apply(step)
+        if isinstance(step, RunElsewhere):
+            errors.print(
+                "another command simulates the same runs in this folder, so both share the work", soft_wrap=True
+            )
         if isinstance(step, RunDone) and (step.problem or not errors.is_terminal):
             errors.print(self.progress.line(step), soft_wrap=True)
 

@@ -17,7 +17,7 @@ from typing import Any
 from fedbus.agents.experiments.memory import available_memory, runs_that_fit
 from fedbus.agents.experiments.one_run import RoundScored, RunEnded, run_in_process
 from fedbus.agents.experiments.planned_run import PlannedRun
-from fedbus.agents.experiments.recordings import RunRecordings, run_name
+from fedbus.agents.experiments.recordings import Claims, RunRecordings, run_name
 from fedbus.agents.experiments.scores import RunScores
 from fedbus.agents.runtime.cores import available_cores
 from fedbus.agents.simulation.simulate import check_workers
@@ -61,7 +61,14 @@ class RunDone:
     seconds: float = 0.0
 
 
-Step = RunBegan | RunAdvanced | RunDone
+@dataclass(frozen=True)
+class RunElsewhere:
+    """Another experiment in the same folder simulates this run. Only the first such run is reported."""
+
+    run: PlannedRun
+
+
+Step = RunBegan | RunAdvanced | RunDone | RunElsewhere
 
 
 @dataclass
@@ -81,8 +88,8 @@ def simulate_runs(
 ) -> Iterator[Step]:
     """Simulate the runs that have no recording yet, and yield each step.
 
-    Runs with the same digest are simulated once. If the caller stops early, the runs that have ended keep their
-    recordings, and the others are ended.
+    Runs with the same digest are simulated once, also by experiments that use the folder at the same time. If the
+    caller stops early, the runs that have ended keep their recordings, and the others are ended.
 
     Args:
         workers: the largest number of processes that train at the same time. Default: one for each core.
@@ -103,12 +110,32 @@ def simulate_runs(
             yield RunDone(run, scores)
         else:
             waiting.append(run)
-    recordings.folder.mkdir(parents=True, exist_ok=True)
-    with _Processes(recordings, workers or available_cores()) as processes:
+    if not waiting:
+        return
+    is_shared = False
+    with Claims(recordings.folder) as claims, _Processes(recordings, workers or available_cores()) as processes:
         while (waiting or processes.are_running) and not stop():
+            taken = []
             while waiting and (share := processes.share(len(waiting))):
-                yield RunBegan(processes.start(waiting.popleft(), share))
-            yield from processes.steps()
+                run = waiting.popleft()
+                if not claims.take(run):
+                    # It is tried again, because the other experiment can fail or be stopped.
+                    taken.append(run)
+                    continue
+                recordings.add(run)
+                if scores := recordings.scores(run):
+                    claims.release(run)
+                    yield RunDone(run, scores)
+                else:
+                    yield RunBegan(processes.start(run, share))
+            if taken and not is_shared:
+                is_shared = True
+                yield RunElsewhere(taken[0])
+            waiting.extend(taken)
+            for step in processes.steps():
+                if isinstance(step, RunDone):
+                    claims.release(step.run)
+                yield step
 
 
 class _Processes:

@@ -72,6 +72,8 @@ class ExperimentProgress:
                     self.problems[digest] = step.problem
                 else:
                     self.scores[digest] = step.scores
+            case _:
+                pass
 
     def remaining_s(self, elapsed_s: float) -> float | None:
         """Return the estimated seconds until the end, or None if no round has ended yet.

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import re
 from pathlib import Path
 
@@ -11,6 +13,7 @@ from fedbus.agents.experiments.user_accuracies import users_file
 from fedbus.bus.errors import MalformedRecordingError
 
 ENDING = ".jsonl.gz"
+CLAIMS = ".claims"
 DIGITS = 12
 """Hexadecimal digits of the digest in a file's name. 10,000 runs share none of 48 bits by chance."""
 MAX_NAME = 64
@@ -54,16 +57,49 @@ class RunRecordings:
         return self.folder / f"{run_name(run)}{ENDING}"
 
     def add(self, run: PlannedRun) -> None:
-        """Use the new recording of this run from now on, in place of a damaged one."""
-        self._known[run.digest[:DIGITS]] = self.path_of(run)
+        """Use the newest recording of this run from now on, which this process or another one has written."""
+        if paths := _by_age(self.folder, run.digest[:DIGITS]):
+            self._known[run.digest[:DIGITS]] = paths[-1]
 
 
-def _by_age(folder: Path) -> list[Path]:
+class Claims:
+    """Locks with which experiments in the same folder share their runs. Use it as a context manager.
+
+    Each run has one byte of an empty file. The system releases the locks of a process when it ends, however it ends.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self._file = (folder / CLAIMS).open("ab")
+
+    def __enter__(self) -> Claims:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._file.close()
+
+    def take(self, run: PlannedRun) -> bool:
+        """Claim a run, unless another process has it. On a file system without locks, each process gets each run."""
+        return self._lock(run, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+    def release(self, run: PlannedRun) -> None:
+        """Let other processes claim a run."""
+        self._lock(run, fcntl.LOCK_UN)
+
+    def _lock(self, run: PlannedRun, operation: int) -> bool:
+        try:
+            fcntl.lockf(self._file, operation, 1, int(run.digest[:DIGITS], 16))
+        except OSError as error:
+            return error.errno not in (errno.EACCES, errno.EAGAIN)
+        return True
+
+
+def _by_age(folder: Path, digest: str = "") -> list[Path]:
     """Return the recordings in a folder, the newest last.
 
     If the label of a run has changed, it can have an earlier, damaged recording beside the new one.
     """
-    paths = [path for path in folder.glob(f"*{ENDING}") if path.is_file()]
+    paths = [path for path in folder.glob(f"*{digest}{ENDING}") if path.is_file()]
     return sorted(paths, key=lambda path: (path.stat().st_mtime_ns, path))
 
 

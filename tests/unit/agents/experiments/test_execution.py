@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import multiprocessing
+import os
+import warnings
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -9,11 +12,11 @@ from typing import Any
 import pytest
 
 import fedbus
-from fedbus.agents.experiments.execution import RunAdvanced, RunBegan, RunDone, share_of, simulate_runs
+from fedbus.agents.experiments.execution import RunAdvanced, RunBegan, RunDone, RunElsewhere, share_of, simulate_runs
 from fedbus.agents.experiments.memory import available_memory, runs_that_fit
 from fedbus.agents.experiments.planned_run import PlannedRun
 from fedbus.agents.experiments.progress import ExperimentProgress
-from fedbus.agents.experiments.recordings import RunRecordings
+from fedbus.agents.experiments.recordings import Claims, RunRecordings
 from fedbus.agents.experiments.sweep_file import sweep_of
 from fedbus.agents.experiments.user_accuracies import users_file
 from tests.small_data import few_held_out
@@ -38,13 +41,39 @@ def test_runs_are_simulated_once_unless_their_recording_is_damaged(tmp_path: Pat
     scores = done(first)[0].scores
     assert scores is not None
     assert (scores.seed, scores.rounds, scores.held_out) == (0, 1, 100)
-    damaged, _ = sorted(tmp_path.iterdir())
+    damaged, _ = sorted(tmp_path.glob("*.gz"))
     damaged.write_bytes(damaged.read_bytes()[:1000])
     repaired = list(simulate_runs(runs, RunRecordings(tmp_path), workers=1))
     assert sum(isinstance(step, RunBegan) for step in repaired) == 1
     assert {step.run.digest: step.scores for step in done(repaired)} == {
         step.run.digest: step.scores for step in done(first)
     }
+
+
+def test_experiments_in_one_folder_share_their_runs_and_take_over_from_one_that_dies(tmp_path: Path):
+    done_there, dropped, free = runs_of(seeds=3)
+    here, there = multiprocessing.Pipe()
+
+    def other_experiment() -> None:
+        with Claims(tmp_path) as claims:
+            there.send(claims.take(done_there) and claims.take(dropped))
+            there.recv()
+            list(simulate_runs([replace(done_there, label="other")], RunRecordings(tmp_path), workers=1))
+            os._exit(0)
+
+    other = multiprocessing.get_context("fork").Process(target=other_experiment)
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        other.start()
+    assert here.recv()
+    steps = []
+    for step in simulate_runs([done_there, dropped, free], RunRecordings(tmp_path), workers=1):
+        steps.append(step)
+        if isinstance(step, RunDone) and step.run is free:
+            here.send(None)
+            other.join()
+    assert [step.run for step in steps if isinstance(step, RunBegan)] == [free, dropped]
+    assert [step.run for step in steps if isinstance(step, RunElsewhere)] == [done_there]
+    assert {step.run.digest for step in done(steps) if step.scores} == {done_there.digest, dropped.digest, free.digest}
 
 
 def test_a_new_recording_counts_and_not_a_damaged_one_under_another_label(tmp_path: Path):
