@@ -138,7 +138,7 @@ def shown_default(option: Any) -> str:
     """Return the default of an option in a form that does not depend on the machine."""
     if isinstance(option.show_default, str):
         return option.show_default
-    if option.required or callable(option.default) or option.default in (None, False, (), []):
+    if option.required or callable(option.default) or option.default is False or option.default in (None, (), []):
         return ""
     if isinstance(option.default, Path) and option.default.is_absolute():
         return "bundled"
