@@ -25,7 +25,7 @@ from fedbus.agents.system.chromium import check_page, find_chromium
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.server import find_nats_server
-from fedbus.bus.broker.server_version import check_server_version
+from fedbus.bus.broker.server_version import UPGRADE, check_server_version
 from fedbus.bus.errors import FedbusError, ServerTooOldError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.payload import OPERATOR
@@ -106,6 +106,8 @@ async def _broker() -> Finding:
     name, settings = "broker of NATS_URL", BrokerDiscovery(OPERATOR).settings
     try:
         async with open_connection(settings, name="doctor", wait_s=BROKER_S, on_waiting=None) as link:
+            if warning := check_server_version(link.server_version, link.settings.place):
+                return Finding(name, False, warning, UPGRADE, needed=False)
             return Finding(name, True, f"nats-server {link.server_version} at {link.settings.place}")
     except FedbusError as error:
         return Finding(name, False, error.message, error.hint, needed=isinstance(error, ServerTooOldError))

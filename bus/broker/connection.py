@@ -25,7 +25,7 @@ from fedbus.bus.broker.multi_replies import Inboxes
 from fedbus.bus.broker.outdated_broker import is_own_inbox, outdated, should_allow
 from fedbus.bus.broker.reconnect import BrokerLocator, is_same_stream
 from fedbus.bus.broker.refused_requests import Attempt, TrackingClient, current_attempt
-from fedbus.bus.broker.server_version import check_server_version
+from fedbus.bus.broker.server_version import UPGRADE, check_server_version
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError
 from fedbus.bus.schemas.subjects import EVENT_STREAM
@@ -337,7 +337,8 @@ async def open_connection(
     link = BrokerConnection(load_settings)
     await link.open(name=name, wait_s=wait_s, on_waiting=on_waiting)
     try:
-        check_server_version(link.server_version, link.settings.place)
+        if warning := check_server_version(link.server_version, link.settings.place):
+            log.warning("%s; %s", warning, UPGRADE)
         yield link
     finally:
         await link.close()

@@ -85,12 +85,17 @@ async def test_the_login_of_an_agent_is_refused(shell: Shell) -> None:
     assert "load the operator's login" in said
 
 
-@pytest.mark.parametrize("version", ["2.9.10", "2.11.11", "nats-server: v2.12.4"])
+@pytest.mark.parametrize("version", ["2.9.10", "nats-server: v2.9.25"])
 def test_an_old_server_is_refused(version: str) -> None:
-    with pytest.raises(ServerTooOldError, match=r"\d at here is too old, fedbus needs 2\.12\.5 or later"):
+    with pytest.raises(ServerTooOldError, match=r"\d at here is too old, fedbus needs 2\.10"):
         check_server_version(version, "here")
 
 
 @pytest.mark.parametrize("version", ["2.12.5", "2.14.0-RC.1", "3.0.0", ""])
 def test_a_recent_server_is_accepted(version: str) -> None:
-    check_server_version(version, "here")
+    assert check_server_version(version, "here") == ""
+
+
+@pytest.mark.parametrize("version", ["2.10.26", "2.11.11", "2.12.4"])
+def test_a_server_that_completes_runs_but_can_stall_gets_a_warning(version: str) -> None:
+    assert f"nats-server {version} at here completes runs, but" in check_server_version(version, "here")
