@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Annotated
 
@@ -14,6 +14,7 @@ from fedbus.agents.cli.console import console
 from fedbus.agents.cli.further_settings import further_settings
 from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with
 from fedbus.agents.core.views.metric import error_text, list_heading, metric_in, metric_of
+from fedbus.agents.core.views.status import BEFORE_TRAINING, RunPhase, RunStatus
 from fedbus.agents.run_control.run_lookup import CONNECT_S, find_run
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.schemas.counting import number_of
@@ -55,13 +56,12 @@ class ListedRun:
     contenders: Contenders = ()
     code: str | None = None
     finished: RunFinished | None = None
+    phase: RunPhase = field(default_factory=RunPhase)
 
     @property
-    def status(self) -> str:
-        """Return running, waiting (for its first round) or how the run ended."""
-        if self.finished is not None:
-            return self.finished.status
-        return "running" if self.rounds_started else "waiting"
+    def status(self) -> RunStatus:
+        """The run's status. That of an open run also needs the events ``BEFORE_TRAINING``."""
+        return self.phase.status
 
     @property
     def best(self) -> ScoredRound | None:
@@ -219,10 +219,16 @@ async def _summaries(run: str) -> list[ListedRun]:
     async with Bus.connect(name="cli", wait_s=CONNECT_S, create_streams=False) as bus:
         if run != "*":
             await find_run(bus, run)
-        async with bus.follow([events_of_type(event.TYPE, run) for event in SUMMARISED], live=False) as items:
-            async for item in items:
-                if isinstance(item, Stored):
-                    update_summaries(summaries, item)
+
+        async def read(subjects: list[str]) -> None:
+            async with bus.follow(subjects, live=False) as items:
+                async for item in items:
+                    if isinstance(item, Stored):
+                        update_summaries(summaries, item)
+
+        await read([events_of_type(event.TYPE, run) for event in SUMMARISED])
+        for name in [name for name, summary in summaries.items() if summary.finished is None]:
+            await read([events_of_type(event.TYPE, name) for event in BEFORE_TRAINING])
     return list(summaries.values())
 
 
@@ -233,6 +239,7 @@ def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
         summaries.setdefault(data.run, ListedRun(data, stored.time))
     if (summary := summaries.get(data.run)) is None:
         return
+    summary.phase.fold(data)
     match data:
         case RoundStarted():
             summary.rounds_started += 1

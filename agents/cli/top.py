@@ -23,6 +23,7 @@ from fedbus.agents.cli.stall_diagnosis import QUIET_S
 from fedbus.agents.cli.top_view import BusPicture, BusView, bus_json
 from fedbus.agents.client.address import GatewayUnreachableError
 from fedbus.agents.client.handshake import GatewayRefusedError
+from fedbus.agents.core.views.status import BEFORE_TRAINING
 from fedbus.agents.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.process import HEARTBEAT_S
@@ -120,7 +121,7 @@ class BusMonitor:
 
     async def follow(self) -> None:
         """Follow the runs until cancelled."""
-        async with self._bus.follow([events_of_type(event.TYPE) for event in SUMMARISED]) as items:
+        async with self._bus.follow([events_of_type(event.TYPE) for event in (*SUMMARISED, *BEFORE_TRAINING)]) as items:
             async for item in items:
                 if isinstance(item, Stored):
                     update_summaries(self.view.runs, item)

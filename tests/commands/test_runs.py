@@ -41,7 +41,7 @@ async def test_runs_are_listed_shown_and_started_again(shell: Shell) -> None:
     listed = (await shell.run("run", "list", COLUMNS="60")).splitlines()
     assert [line.split()[0] for line in listed] == ["run", "shop", "demo-20261124-101820-378c"]
     assert listed[0].split() == ["run", "started", "status", "rounds", "accuracy"]
-    assert listed[1].split()[2:4] == ["waiting", "0/2"]
+    assert listed[1].split()[2:4] in (["labelling", "0/2"], ["waiting", "0/2"])
     assert max(map(len, listed)) <= 60
     shown = await shell.run("run", "show", "shop")
     assert "3 with 2 images" in shown

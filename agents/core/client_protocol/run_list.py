@@ -6,14 +6,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from fedbus.agents.core.views.best import Contenders, best_json, best_round, contenders_with
-from fedbus.agents.schemas.events import (
-    ImagesLabelled,
-    ModelEvaluated,
-    RoundStarted,
-    RunFinished,
-    RunStarted,
-    TaskAssigned,
-)
+from fedbus.agents.core.views.status import RunPhase
+from fedbus.agents.schemas.events import ModelEvaluated, RunFinished, RunStarted
 from fedbus.agents.schemas.run_config import DEFAULT_KIND
 from fedbus.bus.schemas.envelope import Stored
 
@@ -32,11 +26,9 @@ class RunSummary:
         rounds: number of rounds in the run's settings.
         kind: the task type.
         models: newest round with an evaluated model; once the run has finished, its number of rounds with a model.
-        status: ``waiting``, ``labelling`` or ``running``; ``completed``, ``failed`` or ``cancelled`` once it has ended.
         accuracy: accuracy of the newest evaluated model.
         base_accuracy: accuracy of the run's base model.
         contenders: the rounds that can be the best one; round 0 is the base model.
-        labelled: the users with labels, until the first round starts.
     """
 
     sequence: int
@@ -44,12 +36,11 @@ class RunSummary:
     rounds: int
     users: int
     kind: str = DEFAULT_KIND
-    status: str = "waiting"
     models: int = 0
     accuracy: float | None = None
     base_accuracy: float | None = None
     contenders: Contenders = ()
-    labelled: set[str] = field(default_factory=set)
+    phase: RunPhase = field(default_factory=RunPhase)
 
 
 class RunList:
@@ -67,19 +58,12 @@ class RunList:
         if isinstance(data, RunStarted):
             summary = RunSummary(stored.sequence, stored.time, data.config.rounds, data.users, data.config.kind)
             self._runs.setdefault(data.run, summary)
-            return
         if (known := self._runs.get(data.run)) is None:
             return
+        known.phase.fold(data)
         match data:
             case RunFinished():
-                known.status, known.models = data.status, data.rounds
-                known.labelled.clear()
-            case ImagesLabelled() if known.status in ("waiting", "labelling"):
-                known.labelled.add(data.user)
-                known.status = "labelling" if len(known.labelled) < known.users else "waiting"
-            case RoundStarted() | TaskAssigned() if known.status in ("waiting", "labelling"):
-                known.status = "running"
-                known.labelled.clear()
+                known.models = data.rounds
             case ModelEvaluated():
                 known.contenders = contenders_with(data, known.contenders)
                 if data.round >= known.models:
@@ -93,7 +77,7 @@ class RunList:
         return [
             {
                 "run": name,
-                "status": run.status,
+                "status": run.phase.status,
                 "rounds": run.rounds,
                 "models": run.models,
                 "users": run.users,

@@ -17,12 +17,10 @@ from fedbus.agents.core.client_protocol.outdated_clients import needs_new_client
 from fedbus.agents.core.client_protocol.upload_rules import Expected
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
 from fedbus.agents.schemas.events import (
-    ImagesLabelled,
     RoundClosed,
     RoundFailed,
     RoundPayload,
     RoundPlanned,
-    RoundStarted,
     RunFinished,
     RunStarted,
     TaskAssigned,
@@ -36,8 +34,6 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.references import references
 from fedbus.bus.schemas.values import Ref
 
-OPEN_STATUSES = ("waiting", "labelling", "running")
-"""Statuses of a run that has not ended."""
 MAX_REJECTIONS = 3
 """Maximum number of published rejections per task, besides the one that abandons the task. This limits the space that
 they take in the stream."""
@@ -74,12 +70,12 @@ class RoundUploads:
 
 @dataclass
 class RunFacts:
-    """One run. ``needed`` holds the digests of objects that its clients download."""
+    """One run. ``needed`` holds the digests of objects that its clients download, ``end`` its final status."""
 
     started: RunStarted
     sequence: int
     dataset: RunDataset | None = None
-    status: str = "waiting"
+    end: str | None = None
     needed: set[str] = field(default_factory=set)
     rounds: dict[int, RoundUploads] = field(default_factory=dict)
 
@@ -179,7 +175,7 @@ class Runs:
     def _update(self, run: RunFacts, data: Payload) -> Ended | None:
         match data:
             case RunFinished():
-                run.status = data.status
+                run.end = data.status
                 run.rounds.clear()
                 run.needed.clear()
                 # This frees memory: a dataset may name 100,000 users, and no more updates of them are checked.
@@ -203,13 +199,9 @@ class Runs:
             case RoundPlanned():
                 uploads = self._round(run, data)
                 uploads.plan = uploads.plan or data
-                if run.status in OPEN_STATUSES:
+                if run.end is None:
                     run.needed.update(reference.ref.sha256 for reference in references(data))
                 return self._end_stale(run, data)
-            case ImagesLabelled() if run.status == "waiting":
-                run.status = "labelling"
-            case RoundStarted() | TaskAssigned() if run.status in ("waiting", "labelling"):
-                run.status = "running"
         return None
 
     def _end_round(self, run: RunFacts, data: RoundClosed | RoundFailed) -> Ended | None:
@@ -248,8 +240,8 @@ class Runs:
             return f"the run is {self._ends.get(name, 'over')}"
         if run is None:
             return None
-        if run.status not in OPEN_STATUSES:
-            return f"the run is {run.status}"
+        if run.end is not None:
+            return f"the run is {run.end}"
         uploads = run.rounds.get(number)
         if uploads is None:
             return None
@@ -283,7 +275,7 @@ class Runs:
         runs that are over or unknown.
         """
         run = self._runs.get(key[0])
-        if run is None or run.status not in OPEN_STATUSES:
+        if run is None or run.end is not None:
             return False
         published = run.rounds.setdefault(key[1], RoundUploads()).rejections.setdefault(key[2], set())
         if attempt in published or len(published) >= MAX_REJECTIONS:

@@ -10,12 +10,12 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Literal
 
 from fedbus.agents.core.rounds.asynchronous import round_state
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
 from fedbus.agents.core.views.round import RoundView
+from fedbus.agents.core.views.status import RunPhase, RunStatus
 from fedbus.agents.schemas.engine_kinds import EngineKind
 from fedbus.agents.schemas.events import (
     ImagesLabelled,
@@ -36,7 +36,6 @@ from fedbus.bus.schemas.payload import Payload
 
 LATEST = 6
 """Number of latest updates that a view keeps for display."""
-RunStatus = Literal["waiting", "labelling", "running", "completed", "failed", "cancelled"]
 
 
 @dataclass(slots=True)
@@ -108,6 +107,7 @@ class RunView:
     clients: dict[str, ClientView] = field(default_factory=dict)
     latest: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=LATEST))
     _router: RoundRouter | None = field(default=None, repr=False)
+    _phase: RunPhase = field(default_factory=RunPhase, repr=False)
     _hostile: frozenset[str] = frozenset()
 
     @classmethod
@@ -122,17 +122,8 @@ class RunView:
 
     @property
     def status(self) -> RunStatus:
-        """The status of the run.
-
-        It is ``waiting`` before ``run.started``, and again from the last user's labels to the start of round 1.
-        """
-        if self.finished is not None:
-            return self.finished.status
-        if self.started is None:
-            return "waiting"
-        if len(self.labelled) < self.users and not any(round_.rules.plan for round_ in self.rounds.values()):
-            return "labelling"
-        return "running" if self.rounds else "waiting"
+        """The status: ``waiting``, ``labelling`` or ``running``, and then how the run has ended."""
+        return self._phase.status
 
     @property
     def users(self) -> int:
@@ -188,6 +179,7 @@ class RunView:
         if not self._accepts(data) or stored.sequence <= self.sequence:
             return False
         self.sequence = stored.sequence
+        self._phase.fold(data)
         if self.finished is None:
             self.last_at = stored.time
         match data:

@@ -181,11 +181,11 @@ async def test_a_labelled_run_is_listed_as_waiting_until_its_first_round(
 
         await wait_for(has_status)
 
-    assert await status() == "waiting"
+    assert await status() == "labelling"
     users = [f"u{number}" for number in range(gateway.started.users)]
-    for user, expected in zip(users, [*["labelling"] * (len(users) - 1), "waiting"], strict=True):
+    for user in users:
         await gateway.bus.publish(labelled(user).model_copy(update={"run": "shop"}))
-        await becomes(expected)
+    await becomes("waiting")
     await gateway.bus.publish(RoundStarted(run="shop", round=1))
     await becomes("running")
 

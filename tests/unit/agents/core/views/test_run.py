@@ -10,10 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from fedbus.agents.cli.run_list import update_summaries
+from fedbus.agents.core.client_protocol.run_list import RunList
 from fedbus.agents.core.views.as_json import round_json, run_json, tasks_json
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import LATEST, RunView
-from fedbus.agents.schemas.events import Progress, RunFinished, UpdateSubmitted
+from fedbus.agents.schemas.events import Progress, RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.bus.recording.files import Recording
 from tests.builders import RUN, START, assigned, config, labelled, planned, run_started
 from tests.vectors.run_views import (
@@ -57,6 +59,17 @@ def test_the_status_of_a_run() -> None:
     seen.append(case.view.status)
     case.add(RunFinished(run=RUN, status="cancelled", reason="enough", rounds=0))
     assert [*seen, case.view.status] == ["waiting", "labelling", "waiting", "running", "cancelled"]
+
+
+def test_a_run_whose_round_waits_for_labels_is_labelling_in_every_view_and_list() -> None:
+    case, of_gateway, of_command = Case(RunView(RUN)), RunList(), {}
+    seen = []
+    for data in (run_started(config(users=2)), RoundStarted(run=RUN, round=1), labelled("u0"), labelled("u1")):
+        stored = case.add(data)
+        of_gateway.fold(stored)
+        update_summaries(of_command, stored)
+        seen.append({case.view.status, of_gateway.as_json()[0]["status"], of_command[RUN].status})
+    assert seen == [{"labelling"}, {"labelling"}, {"labelling"}, {"running"}]
 
 
 def test_the_phases_and_times_of_a_round() -> None:
