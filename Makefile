@@ -38,9 +38,9 @@ table:          ## Repeat a published comparison of methods: make table NAME=fed
 	@$(if $(needs-$(NAME)),$(MAKE) --no-print-directory $(needs-$(NAME)))
 	@$(VENV)/bin/fedbus sweep experiments/$(NAME).toml --metric $(or $(metric-$(NAME)),best) $(ARGS)
 
-wheel: setup-dev  ## Build a wheel with page, sample and base model inside: build/wheel/fedbus-*.whl.
+wheel: | $(VENV)/bin/python  ## Build a wheel with page, sample and base model inside: build/wheel/fedbus-*.whl.
 	@rm -rf build/wheel
-	@$(PY) -m pip wheel -q --disable-pip-version-check --no-deps --no-build-isolation -w build/wheel .
+	@$(PY) -m pip wheel -q --disable-pip-version-check --no-deps -w build/wheel .
 	@ls build/wheel/*.whl
 
 test:           ## Pass all tests: ruff, mypy, layers, tsc, Vitest, pytest with real broker and browser.
