@@ -19,7 +19,6 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks.common import report
-from fedbus.agents.cli.options import CLIP_TO_MEDIAN
 from fedbus.agents.core.labels.sources import simulated_labels
 from fedbus.agents.core.learning.augment import augmentation_for
 from fedbus.agents.core.learning.clipping import clip_factor, median_limit
@@ -191,7 +190,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--users", type=int, default=100)
     parser.add_argument(
-        "--multiple", type=float, nargs="*", default=[CLIP_TO_MEDIAN], help="clip to these multiples of the median norm"
+        "--multiple", type=float, nargs="*", default=[1.5], help="clip to these multiples of the median norm"
     )
     parser.add_argument("--attacks", nargs="*", default=list(ATTACKS), choices=list(ATTACKS))
     parser.add_argument("--without", action="store_true", help="also run the attacks without clipping")

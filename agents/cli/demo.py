@@ -30,6 +30,7 @@ from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.run_control.model_defaults import demo_strategy
 from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.run_control.run_lookup import CONNECT_S
 from fedbus.agents.run_control.run_setup import RunSources, read_sources, start_run
@@ -110,7 +111,7 @@ def demo(
     batch_size: o.BatchSize = None,
     time_limit: o.TimeLimit = None,
     encoding: o.Encoding = "float32",
-    clip_to_median: o.ClipToMedian = o.CLIP_TO_MEDIAN,
+    clip_to_median: o.ClipToMedian = 0.0,
     strategy: o.StrategyName = None,
     strategy_set: o.StrategySet = None,
     deadline: o.Deadline = 300.0,
@@ -154,6 +155,8 @@ def demo(
         artifacts, users, examples, partition = fit_to_data(
             context, data, DataOptions(artifacts, users, examples, partition), artifacts=built
         )
+        if strategy is None and (strategy := demo_strategy(data, artifacts)):
+            console.print(f"the demo uses --strategy {strategy}, which forgets less than fedavg", soft_wrap=True)
         config = make_config(
             artifacts=artifacts,
             data=data,

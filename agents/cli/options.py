@@ -8,7 +8,6 @@ from typing import Annotated, get_args
 import typer
 
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.run_control.model_defaults import SAMPLE_STRATEGY
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.schemas.asynchronous import MAX_STALENESS
 from fedbus.agents.schemas.attacks import AttackKind
@@ -16,9 +15,6 @@ from fedbus.agents.schemas.run_config import DEFAULT_BATCH_SIZE, DEFAULT_LABEL_M
 from fedbus.artifacts.manifest import HEAD_EPOCHS
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 
-CLIP_TO_MEDIAN = 1.5
-"""Default of --clip-to-median, a multiple of the median norm. With this value, ten hostile clients of a hundred
-change the accuracy by less than half a percentage point in benchmarks/bench_hostile.py."""
 PARTITION = (
     "How to partition the dataset across users: in-order, iid, dirichlet:ALPHA, by-user or another scheme of "
     "fedbus data partition --help."
@@ -275,15 +271,16 @@ ClipToMedian = Annotated[
     typer.Option(
         "--clip-to-median",
         min=0,
-        help="Scale down updates whose L2 norm exceeds this multiple of the round's median. 0: never.",
+        help="Scale down updates whose L2 norm exceeds this multiple of the round's median. Use 1.5 if you do not "
+        "trust all clients. 0: never.",
     ),
 ]
 StrategyName = Annotated[
     str | None,
     typer.Option(
         "--strategy",
-        help=f"Aggregation strategy: {', '.join(built_in())}, or module:Class. Default: {SAMPLE_STRATEGY} for the "
-        "bundled sample and model, whitened for the head of a model that knows ImageNet, else fedavg.",
+        help=f"Aggregation strategy: {', '.join(built_in())}, or module:Class. Default: fedavg. Only fedbus demo "
+        "chooses one that forgets less, for its sample and for the head of a model that knows ImageNet.",
     ),
 ]
 StrategySet = Annotated[

@@ -12,14 +12,14 @@ import typer
 from pydantic import ValidationError
 
 from fedbus.agents.cli.console import console, print_notice
-from fedbus.agents.cli.options import CLIP_TO_MEDIAN, DATA, LABEL_MODEL
+from fedbus.agents.cli.options import DATA, LABEL_MODEL
 from fedbus.agents.cli.progress_bar import stages
 from fedbus.agents.core.rounds.settings import check_settings, with_defaults
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.models import shutdown_notice
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.run_control.data_defaults import BY_USER, artifacts_for, partition_for, users_in, without_held_out
-from fedbus.agents.run_control.model_defaults import defaults_of, describe_defaults, strategy_for
+from fedbus.agents.run_control.model_defaults import defaults_of, describe_defaults
 from fedbus.agents.run_control.run_file import config_value, with_absolute_model
 from fedbus.agents.run_control.run_models import BEST, RoundChoice
 from fedbus.agents.runtime.bundled_files import is_sample
@@ -28,6 +28,7 @@ from fedbus.agents.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.schemas.attacks import NO_ATTACK, AttackSpec
 from fedbus.agents.schemas.counting import number_of
 from fedbus.agents.schemas.run_config import (
+    DEFAULT_STRATEGY,
     LEARNING_RATE_DECAY,
     LabellingSpec,
     QuorumSpec,
@@ -130,7 +131,7 @@ def make_config(
     max_staleness: int | None = None,
     max_update_norm: float | None = None,
     over_norm: str = "refuse",
-    clip_to_median: float = CLIP_TO_MEDIAN,
+    clip_to_median: float = 0.0,
     strategy: str | None = None,
     strategy_set: Sequence[str] | None = None,
 ) -> RunConfig:
@@ -172,7 +173,7 @@ def make_config(
     defaults = defaults_of(manifest, training)
     if note := describe_defaults(manifest, defaults):
         console.print(note, soft_wrap=True)
-    strategy = strategy or strategy_for(data, artifacts)
+    strategy = strategy or DEFAULT_STRATEGY
     settings = create_strategy(strategy, parse_settings(strategy_set or ())).model_dump()
     asynchronous = _given(
         buffer=buffer, period_s=period, staleness_exponent=staleness_exponent, max_staleness=max_staleness

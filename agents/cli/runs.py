@@ -114,7 +114,7 @@ def run_start(
     max_staleness: o.MaxStaleness = None,
     max_update_norm: o.MaxNorm = None,
     norm_action: o.NormAction = "reject",
-    clip_to_median: o.ClipToMedian = o.CLIP_TO_MEDIAN,
+    clip_to_median: o.ClipToMedian = 0.0,
     strategy: o.StrategyName = None,
     strategy_set: o.StrategySet = None,
 ) -> None:

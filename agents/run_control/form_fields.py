@@ -7,10 +7,9 @@ from dataclasses import dataclass
 from typing import Literal
 
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.run_control.model_defaults import SAMPLE_STRATEGY
 from fedbus.agents.run_control.run_models import BEST, RoundChoice
 from fedbus.agents.schemas.asynchronous import MAX_STALENESS
-from fedbus.agents.schemas.run_config import DEFAULT_LABEL_MODEL, EXAMPLE_MODEL
+from fedbus.agents.schemas.run_config import DEFAULT_LABEL_MODEL, DEFAULT_STRATEGY, EXAMPLE_MODEL
 
 Kind = Literal["number", "choice", "text"]
 
@@ -49,7 +48,7 @@ def fields() -> tuple[Field, ...]:
             "--strategy",
             "Strategy",
             "Aggregation strategy. fedavg averages the updates. anchored also keeps the model near its start.",
-            SAMPLE_STRATEGY,
+            DEFAULT_STRATEGY,
             "choice",
             tuple(built_in()),
         ),
@@ -182,8 +181,9 @@ def fields() -> tuple[Field, ...]:
             "clip_to_median",
             "--clip-to-median",
             "Clip to median",
-            "Scale down updates whose L2 norm exceeds this multiple of the round's median. Empty: never.",
-            "1.5",
+            "Scale down updates whose L2 norm exceeds this multiple of the round's median. Use 1.5 if you do not "
+            "trust all clients. Empty: never.",
+            "",
             more=True,
         ),
         Field(

@@ -7,25 +7,24 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.learning.augment import augmentation_for
+from fedbus.agents.core.strategies.anchored import Anchored
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.agents.schemas.run_config import noun_for_examples
-from fedbus.artifacts.manifest import MANIFEST_NAME, SUGGESTED, ArtifactManifest, load_manifest
-
-SAMPLE_STRATEGY = "anchored"
-"""Default strategy of commands for the bundled sample and model. Its users train only on misclassified images."""
+from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
 
 
-def strategy_for(users: Path, artifacts: Path) -> str:
-    """Return the strategy of commands that name none, for these folders with the users' data and the model."""
+def demo_strategy(users: Path, artifacts: Path) -> str | None:
+    """Return a strategy with which this model forgets less than with the default one, or None.
+
+    Args:
+        users: the folder with the users' data.
+    """
     if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
-        return SAMPLE_STRATEGY
-    # The dashboard shows its form while a suggested model is still being built.
-    if (artifacts / MANIFEST_NAME).is_file():
-        manifest = load_manifest(artifacts, verify=False)
-        if not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable]):
-            return Whitened.NAME
-    return "fedavg"
+        return Anchored.NAME
+    manifest = load_manifest(artifacts, verify=False)
+    fits = not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
+    return Whitened.NAME if fits else None
 
 
 def defaults_of(manifest: ArtifactManifest, training: Mapping[str, Any]) -> dict[str, Any]:

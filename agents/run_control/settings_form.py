@@ -16,7 +16,6 @@ from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.run_control.data_defaults import BY_USER, partition_for
 from fedbus.agents.run_control.form_fields import PARTITION_FIELDS, Field, fields
-from fedbus.agents.run_control.model_defaults import strategy_for
 from fedbus.agents.run_control.run_file import RunFile, RunFileError, RunObjects, objects_of, run_of, settings_toml
 from fedbus.agents.run_control.run_setup import RunSources
 from fedbus.agents.schemas.events import RunStarted
@@ -68,7 +67,6 @@ def fields_for(sources: RunSources) -> tuple[Field, ...]:
         "users": str(fitting.users),
         "images_per_user": str(fitting.examples),
         "labelling.error_rate": "0",
-        "strategy": strategy_for(sources.users, sources.artifacts),
         "training.epochs": _epochs(sources),
     }
     if isinstance(sources, LabelledSources):
@@ -201,7 +199,6 @@ def as_command(name: str, texts: Mapping[str, str], like: RunStarted | RunSource
         defaults |= {
             PARTITION: RunSources.partition,
             "labelling.error_rate": "0",
-            "strategy": strategy_for(like.users, like.artifacts),
             "training.epochs": _epochs(like),
         }
     is_asynchronous = any(texts.get(f"asynchronous.{name}", "").strip() for name in _CLOSING)

@@ -16,6 +16,7 @@ from fedbus.agents.schemas.local_training import LocalMethods, StragglerSpec
 from fedbus.bus.schemas.references import BULK, Document
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Ref, RoundNumber
 
+DEFAULT_STRATEGY = "fedavg"
 DEFAULT_KIND = "image-classification"
 """Task type of a run whose settings name none."""
 REGRESSION = "regression"
@@ -227,7 +228,7 @@ class RunConfig(Frozen):
     training: TrainingSpec = Field(description="settings of the training on a client")
     kind: KindOfTask = DEFAULT_KIND
     strategy: str = Field(
-        default="fedavg",
+        default=DEFAULT_STRATEGY,
         max_length=128,
         description="aggregation strategy, which combines updates into a model: a name, or module:Class",
     )

@@ -23,9 +23,7 @@ MEMORY = NumberColumn(name="c", low=0, high=1, unit="MB")
 DATE = DateColumn(name="c", first="2020-02-28")
 JOB = CategoryColumn(name="c", categories=("Nurse", "cook", "none", "Élève"))
 ENGLISH, GERMAN = Notation(), Notation(",", day_first=True)
-NUMBERS = (
-    "7 -7 −7 +7 0 0.5 .5 5. 1e3 1.5E-3 1,234 1,234.5 12,345,678 1'234 12% €5 $1,000.50 1234567.125 (1,234.5) 3.5-"
-)
+NUMBERS = "7 -7 −7 +7 0 0.5 .5 5. 1e3 1.5E-3 1,234 1,234.5 12,345,678 1'234 12% €5 $1,000.50 1234567.125 (1,234.5) 3.5-"
 COMMAS = "7 -7,5 0,5 ,5 1.234 1.234,5 12.345.678 1,5e3 1’000"
 DATES = (
     "2020-02-28 2020-03-01 2024-12-31 1969-07-20 2020-05 05/04/2020 31/12/2020 5.4.2020 05.04.20 1.1.69 5-Apr-2020 "

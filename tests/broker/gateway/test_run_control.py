@@ -58,7 +58,7 @@ async def test_a_form_starts_a_run_and_its_first_round(gateway: Gateway, page: h
     answer = await page.post("/runs", json={"name": "new", "settings": settings})
     assert (answer.status_code, answer.json()) == (201, {"run": "new"})
     started: RunStarted = await newest(gateway.bus, "new", RunStarted)
-    assert (started.users, started.config.strategy, started.config.clip_to_median) == (2, "median", 1.5)
+    assert (started.users, started.config.strategy, started.config.clip_to_median) == (2, "median", None)
     assert await newest(gateway.bus, "new", RoundStarted)
     again = await page.post("/runs", json={"name": "new", "settings": settings})
     assert (again.status_code, "[run_exists]" in again.text) == (400, True)

@@ -13,12 +13,15 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+from fedbus import load_recording, simulate
 from fedbus.agents.cli.main import app, main
-from fedbus.agents.cli.options import ARTIFACTS
+from fedbus.agents.cli.options import ARTIFACTS, DATA
 from fedbus.agents.cli.run_config_options import make_config, parse_settings
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.run_control.model_defaults import demo_strategy
 from fedbus.agents.run_control.run_file import as_toml, read_run_file
+from fedbus.agents.run_control.settings_form import read_form
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.settings import variable
 from fedbus.agents.schemas.asynchronous import AsynchronousSpec
@@ -272,11 +275,18 @@ def test_a_settings_file_with_an_older_model_keeps_it(tmp_path: Path) -> None:
     assert read_run_file(path).config == config
 
 
-def test_only_the_bundled_model_stays_near_its_start_by_default(tmp_path: Path) -> None:
-    options = {"users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    assert make_config(artifacts=ARTIFACTS, **options).strategy == "anchored"
-    own = shutil.copytree(ARTIFACTS, tmp_path / "own")
-    assert make_config(artifacts=own, **options).strategy == "fedavg"
+def test_only_the_demo_of_the_bundled_model_stays_near_its_start(tmp_path: Path) -> None:
+    assert demo_strategy(DATA, ARTIFACTS) == "anchored"
+    assert demo_strategy(DATA, shutil.copytree(ARTIFACTS, tmp_path / "own")) is None
+
+
+def test_commands_python_and_the_form_have_the_same_defaults(fedbus: Fedbus, tmp_path: Path) -> None:
+    recording = tmp_path / "trial.jsonl"
+    assert fedbus("simulate", "--users", "3", "--rounds", "1", "--record", str(recording))[0] == 0
+    command, program = load_recording(recording).view, simulate(users=3, rounds=1).view
+    assert command.started.config == program.started.config == read_form({"users": "3", "rounds": "1"}).run.config
+    assert command.finished.model == program.finished.model
+    assert (command.started.config.strategy, command.started.config.clip_to_median) == ("fedavg", None)
 
 
 def test_the_folder_of_a_model_that_labels_is_stored_with_its_whole_path(

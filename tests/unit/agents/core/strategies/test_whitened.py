@@ -13,7 +13,7 @@ from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.strategies import accumulators
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
-from fedbus.agents.run_control.model_defaults import strategy_for
+from fedbus.agents.run_control.model_defaults import demo_strategy
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, TrainableTensor, load_manifest
 from tests.builders import config
@@ -107,14 +107,14 @@ def with_head(classes, features, **base):
     [
         (with_head(1000, 768), "whitened"),
         (with_head(1000, 1000), "whitened"),
-        (with_head(1000, 1001), "fedavg"),
-        (with_head(1000, 768, fresh_head=True), "fedavg"),
-        (with_head(10, 8), "fedavg"),
+        (with_head(1000, 1001), None),
+        (with_head(1000, 768, fresh_head=True), None),
+        (with_head(10, 8), None),
     ],
 )
-def test_commands_choose_it_for_heads_that_know_imagenet(tmp_path, manifest, expected):
+def test_the_demo_chooses_it_for_heads_that_know_imagenet(tmp_path, manifest, expected):
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
-    assert strategy_for(DEFAULT_USERS_DATA, tmp_path) == expected
+    assert demo_strategy(DEFAULT_USERS_DATA, tmp_path) == expected
 
 
 def test_other_models_are_refused_before_the_run():
