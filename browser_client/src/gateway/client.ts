@@ -31,7 +31,7 @@ const MAX_TASKS = 4;
  */
 const MAX_CONSECUTIVE_FAILURES = 3;
 /** Gateway errors that would recur after reconnecting with the same settings. */
-const FINAL_CODES = ['token', 'role', 'name_taken', 'version', 'replaced', 'proxy'];
+const FINAL_CODES = ['token', 'role', 'name_taken', 'version', 'replaced'];
 
 /** A task that this client has leased, and its state. */
 export interface ActiveTask {
@@ -171,6 +171,7 @@ export class Client {
   }
 
   #onWelcome(welcome: Welcome): void {
+    if (this.view.problem.startsWith('proxy: ')) this.view.problem = '';
     for (const lease of [...this.#tasks.keys()]) if (!welcome.resumed.includes(lease)) this.#drop(lease);
     for (const { upload } of this.#tasks.values()) upload?.begin(this.#connection);
     this.#proceed();

@@ -22,8 +22,8 @@ const REPLACED = 4001;
 /** HTTP status with which the gateway answers a request for its WebSocket that is no upgrade. */
 const UPGRADE_REQUIRED = 426;
 const NO_UPGRADES =
-  'the proxy does not forward WebSocket upgrades, or changes the header Host. ' +
-  'Its operator finds the settings under "Behind a proxy" in docs/deployment.md';
+  'the gateway answers, but no WebSocket opens. Probably the proxy does not forward WebSocket upgrades, or changes ' +
+  'the header Host. Its operator finds the settings under "Behind a proxy" in docs/deployment.md';
 
 /** In the state `waiting`, the connection was lost and the next attempt to connect is due later. */
 export type ConnectionState = 'closed' | 'connecting' | 'open' | 'waiting';
@@ -142,7 +142,10 @@ export class Connection implements UploadChannel {
     socket.onerror = onLost;
   }
 
-  /** Report a proxy that blocks WebSockets. Browsers hide why one did not open, so this asks over HTTP. */
+  /**
+   * Report a proxy that blocks WebSockets. Browsers hide why one did not open, so this asks over HTTP. A bad network
+   * looks the same, so the connection keeps trying.
+   */
   async #checkProxy(): Promise<void> {
     const url = this.options.url.replace('ws', 'http');
     const signal = AbortSignal.timeout(HANDSHAKE_TIMEOUT_MS);
