@@ -48,7 +48,7 @@ def cross_validate(
     /,
     *,
     folds: int | Literal["users"] = DEFAULT_FOLDS,
-    data: Dataset | None = None,
+    data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     out: str | os.PathLike[str] | None = None,
     workers: int | None = None,
@@ -63,7 +63,7 @@ def cross_validate(
     Args:
         config: A run file, or all settings at once, as for ``fedbus.simulate``.
         folds: Number of folds, or ``"users"`` to hold out one user at a time.
-        data: The result of ``fedbus.prepare``. The folds have the users of both of its parts.
+        data: The result of ``fedbus.prepare``, or its folder. The folds have the users of both of its parts.
         model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
         out: Folder for the recordings. Runs that it has are not simulated again.
         workers: Largest number of worker processes. By default, there is one for each core.

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.run_control.data_defaults import partition_for
+from fedbus.agents.run_control.data_defaults import artifacts_for, partition_for
 from fedbus.agents.run_control.data_models import DataModels, read_run_with_model
 from fedbus.agents.run_control.run_file import RunFile, config_names, run_of
 from fedbus.agents.run_control.run_setup import RunSources
@@ -32,7 +32,7 @@ Settings = Mapping[str, Any] | str | os.PathLike[str] | RunConfig
 def file_of_arguments(
     config: Settings | None,
     settings: Mapping[str, Any],
-    data: Dataset | None,
+    data: Dataset | str | os.PathLike[str] | None,
     model: SuggestedModel | str | os.PathLike[str] | None,
 ) -> RunFile:
     """Return config and sources of a run for the arguments of a function such as ``fedbus.simulate``.
@@ -58,14 +58,11 @@ def file_of_arguments(
 
 
 def with_sources(
-    settings: Mapping[str, Any], data: Dataset | None, model: SuggestedModel | str | os.PathLike[str] | None
+    settings: Mapping[str, Any],
+    data: Dataset | str | os.PathLike[str] | None,
+    model: SuggestedModel | str | os.PathLike[str] | None,
 ) -> dict[str, Any]:
     """Return the settings with the folders of data and model, and with fitting numbers of users and examples."""
-    if data is not None and not hasattr(data, "suggest_model"):
-        raise WrongArgumentError(
-            f"data is the result of fedbus.prepare, not {type(data).__name__}",
-            hint=f"data=fedbus.prepare({data!r})"[:200],
-        )
     if model is not None and not isinstance(model, str | os.PathLike) and not hasattr(model, "folder"):
         raise WrongArgumentError(
             f"model is a folder with artifacts or the result of suggest_model, not {type(model).__name__}",
@@ -74,7 +71,7 @@ def with_sources(
     result = config_names(settings)
     sources = result["sources"] = dict(result.get("sources", {}))
     if data is not None:
-        users = data.folder / USERS
+        users = _users_of(data)
         fitting = partition_for(
             read_manifest(users / MANIFEST_NAME),
             users=result.get("users"),
@@ -83,10 +80,22 @@ def with_sources(
         )
         result |= {"users": fitting.users, "images_per_user": fitting.examples}
         sources |= {"data": users, "partition": fitting.partition}
-        model = model or data.suggest_model()
+        model = model or artifacts_for(users, report=lambda line: None)
     if model is not None:
         sources["artifacts"] = model if isinstance(model, str | os.PathLike) else model.folder
     return result
+
+
+def _users_of(data: Dataset | str | os.PathLike[str]) -> Path:
+    """Return the folder with the users' examples of prepared data."""
+    folder = data if isinstance(data, str | os.PathLike) else getattr(data, "folder", None)
+    for users in () if folder is None else (Path(folder) / USERS, Path(folder)):
+        if (users / MANIFEST_NAME).is_file():
+            return users
+    raise WrongArgumentError(
+        f"data is the result of fedbus.prepare or a folder of prepared data, not this {type(data).__name__}",
+        hint=f"data=fedbus.prepare({data!r})"[:200],
+    )
 
 
 def run_file(settings: Settings) -> RunFile:

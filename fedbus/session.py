@@ -71,7 +71,7 @@ class Fedbus:
         go: bool = True,
         from_run: str | Run = "",
         from_round: int | Literal["best"] | None = None,
-        data: Dataset | None = None,
+        data: Dataset | str | os.PathLike[str] | None = None,
         model: SuggestedModel | str | os.PathLike[str] | None = None,
         **settings: Any,
     ) -> Run:
@@ -88,8 +88,8 @@ class Fedbus:
             from_run: An earlier run to continue: its model, data and settings, except for settings given here.
             from_round: The round of ``from_run`` whose model to use, 0 for its base model, or ``"best"``. By default,
                 its newest model is used.
-            data: The result of ``fedbus.prepare``. By default, the run trains on the sample data. Without the settings
-                ``users`` and ``examples_per_user``, the run uses most of the data.
+            data: The result of ``fedbus.prepare``, or its folder. By default, the run trains on the sample data.
+                Without the settings ``users`` and ``examples_per_user``, the run uses most of the data.
             model: The result of ``Dataset.suggest_model``, which is the default with ``data``, or a folder that
                 ``fedbus artifacts build`` has written.
 

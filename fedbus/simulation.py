@@ -103,7 +103,7 @@ def simulate(
     /,
     *,
     name: str = "",
-    data: Dataset | None = None,
+    data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     workers: int | None = None,
     devices: str | Fleet | None = None,
@@ -127,7 +127,7 @@ def simulate(
     Args:
         config: All settings at once instead of keyword arguments, as for ``Fedbus.start``.
         name: Name of the run. By default it is derived from the current time.
-        data: The result of ``fedbus.prepare``. By default, the run trains on the sample data.
+        data: The result of ``fedbus.prepare``, or its folder. By default, the run trains on the sample data.
         model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
         workers: Largest number of worker processes. By default, there is one for each core.
         devices: The users' devices, which decide in virtual time which updates are late or lost: a name such as

@@ -10,7 +10,7 @@ from fedbus.agents.run_control.run_file import RunFile
 from fedbus.agents.run_control.run_setup import RunSources
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PartitionError
-from fedbus.run_settings import file_of_arguments
+from fedbus.run_settings import WrongArgumentError, file_of_arguments, with_sources
 
 
 def visits(folder, patients=60, **options):
@@ -37,6 +37,14 @@ def test_impossible_folds_are_refused(patients, user, folds, problem, tmp_path):
     sources = RunSources(users=visits(tmp_path, patients, user=user).folder / "users")
     with pytest.raises(PartitionError, match=problem):
         plan_folds(RunFile(file_of_arguments(None, {}, None, None).config, sources), folds, tmp_path)
+
+
+def test_the_folder_of_prepared_data_stands_for_them(tmp_path):
+    data = visits(tmp_path, 6, user="patient")
+    expected = with_sources({}, data, "model")
+    assert with_sources({}, str(data.folder), "model") == with_sources({}, data.folder / "users", "model") == expected
+    with pytest.raises(WrongArgumentError, match="a folder of prepared data"):
+        with_sources({}, tmp_path / "visits.csv", "model")
 
 
 @pytest.mark.large
