@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
-from fedbus.agents.schemas.events import ImagesLabelled, RoundPlanned, RoundStarted, RunFinished, RunStarted
+from fedbus.agents.schemas.events import ImagesLabelled, RoundPayload, RoundPlanned, RunFinished, RunStarted
 from fedbus.bus.schemas.payload import Payload
 
 RunStatus = Literal["waiting", "labelling", "running", "completed", "failed", "cancelled"]
@@ -34,7 +34,7 @@ class RunPhase:
                 self._settled, self._labelled = "running", set()
             case ImagesLabelled() if self._settled is None:
                 self._labelled.add(data.user)
-            case RoundStarted():
+            case RoundPayload() if data.round:
                 self._is_requested = True
             case _:
                 pass

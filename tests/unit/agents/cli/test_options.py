@@ -154,8 +154,10 @@ def test_the_learning_rate_comes_from_the_artifacts_unless_it_is_given() -> None
     assert make_config(**options, learning_rate=0.5).training.learning_rate == 0.5
 
 
-@pytest.mark.parametrize(("asked", "found"), [({}, 1.5), ({"clip_to_median": 3.0}, 3.0), ({"clip_to_median": 0}, None)])
-def test_a_run_clips_to_the_median_unless_it_is_told_not_to(asked: dict[str, float], found: float | None) -> None:
+@pytest.mark.parametrize(
+    ("asked", "found"), [({}, None), ({"clip_to_median": 3.0}, 3.0), ({"clip_to_median": 0}, None)]
+)
+def test_a_run_clips_to_the_median_if_it_is_told_to(asked: dict[str, float], found: float | None) -> None:
     config = make_config(artifacts=ARTIFACTS, users=3, images=2, rounds=1, seed=0, quorum=1.0, **asked)
     assert config.clip_to_median == found
 
@@ -285,7 +287,7 @@ def test_commands_python_and_the_form_have_the_same_defaults(fedbus: Fedbus, tmp
     assert fedbus("simulate", "--users", "3", "--rounds", "1", "--record", str(recording))[0] == 0
     command, program = load_recording(recording).view, simulate(users=3, rounds=1).view
     assert command.started.config == program.started.config == read_form({"users": "3", "rounds": "1"}).run.config
-    assert command.finished.model == program.finished.model
+    assert command.finished.final_model == program.finished.final_model
     assert (command.started.config.strategy, command.started.config.clip_to_median) == ("fedavg", None)
 
 

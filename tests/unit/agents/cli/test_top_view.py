@@ -18,7 +18,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.schemas.events import Heartbeat, RoundStarted, RunFinished
 from fedbus.bus.workers.backlogs import Measured
 from fedbus.bus.workers.consumer import Backlog
-from tests.builders import RUN, START, config, run_started
+from tests.builders import RUN, START, config, labelled, run_started
 from tests.vectors.run_views import Case, evaluated
 
 NOW = START + timedelta(minutes=1)
@@ -36,6 +36,8 @@ def a_view(*, absent: tuple[str, ...] = (), clients: int = 2) -> BusView:
     case = Case(RunView(RUN))
     update_summaries(view.runs, case.add(run_started(config(rounds=4))))
     update_summaries(view.runs, case.add(RoundStarted(run=RUN, round=1)))
+    for user in range(config().users):
+        update_summaries(view.runs, case.add(labelled(f"u{user}")))
     update_summaries(view.runs, case.add(evaluated(1, 0.75)))
     return view
 

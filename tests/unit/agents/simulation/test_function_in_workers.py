@@ -46,6 +46,10 @@ def workers_at_once(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("fedbus.agents.simulation.elastic.FRESH_AFTER_S", 0.0)
 
 
+def warnings_in(caplog: pytest.LogCaptureFixture) -> list[str]:
+    return [record.message for record in caplog.records if record.levelname == "WARNING"]
+
+
 def test_a_plain_script_trains_with_openmp_a_data_loader_and_its_own_changed_module(tmp_path: Path):
     (tmp_path / "settings.py").write_text("FACTOR = 1\ndef factor():\n    return FACTOR\n")
     (tmp_path / "script.py").write_text(SCRIPT)
@@ -64,7 +68,7 @@ def test_a_function_that_cannot_be_copied_trains_in_this_process(caplog: pytest.
             return shifted(parameters, task)
 
     assert simulated(small(), train=locked, workers=2).finished == simulated(small(), train=shifted).finished
-    (warning,) = caplog.messages
+    (warning,) = warnings_in(caplog)
     assert "as with workers=1" in warning
     assert "cannot pickle '_thread.lock'" in warning
 
@@ -78,7 +82,7 @@ def test_a_function_that_fails_only_in_workers_trains_in_this_process(caplog: py
 
     run = simulated(small(), train=needs_this_process, workers=2)
     assert run.finished == simulated(small(), train=shifted).finished
-    (warning,) = caplog.messages
+    (warning,) = warnings_in(caplog)
     assert "no licence here" in warning
 
 
@@ -110,7 +114,7 @@ def test_large_jobs_and_results_do_not_block_each_other(caplog: pytest.LogCaptur
     """A pipe holds 64 KB. With more, simulation and worker would wait for each other to read."""
     config = small(users=60, images_per_user=30, rounds=1)
     assert simulated(config, train=shifted, workers=1).finished == simulated(config, train=shifted, workers=2).finished
-    assert caplog.messages == []
+    assert warnings_in(caplog) == []
 
 
 def test_a_function_may_train_in_place():
