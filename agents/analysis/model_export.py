@@ -216,7 +216,7 @@ def describe_best(model: RunModel) -> str:
     """Return a phrase with the round and the score of ``model``, which must be the best one of its run."""
     assert model.best is not None
     name = "the base model, since no round is better" if model.round == 0 else f"the model of round {model.round}"
-    quality = metric_of(model.manifest.kind).named(model.best.score.accuracy)
+    quality = metric_of(model.manifest.kind).named(model.best.score.value)
     return f"{name}, {quality} on held-out {noun_for_examples(model.manifest.kind)}"
 
 
@@ -224,16 +224,16 @@ def score_in_words(model: RunModel) -> str:
     """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
     if model.score is None or model.best is None:
         return ""
-    metric, best_value = metric_of(model.manifest.kind), model.best.reported.accuracy
+    metric, best_value = metric_of(model.manifest.kind), model.best.reported.value
     error = error_text(model.score.mean_absolute_error)
     in_unit = f"mean absolute error {error} in the unit of the label, " if error else ""
-    heading = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(model.score.accuracy)}"
+    heading = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(model.score.value)}"
     score = f"{heading}, {in_unit}loss {model.score.loss:.3f}."
     if model.best.round != model.round:
         best = "the base model" if model.best.round == 0 else f"the one after {model.best.name}"
         return (
             f"{score} The best model of this run is {best}, with an {metric.name} of "
-            f"{metric.text(model.best.score.accuracy)}."
+            f"{metric.text(model.best.score.value)}."
         )
     if model.best.halves:
         return (

@@ -133,7 +133,7 @@ def round_rows(view: RunView) -> list[RoundRow]:
         return rows
     model, base = view.started.base_model.sha256, view.base
     scores = (base.mean_absolute_error, base.backdoor)
-    return [RoundRow(0, base.accuracy, base.loss, 0, 0, 0, 0, 0, None, None, model, None, *scores), *rows]
+    return [RoundRow(0, base.value, base.loss, 0, 0, 0, 0, 0, None, None, model, None, *scores), *rows]
 
 
 def user_rows(view: RunView) -> list[UserRow]:

@@ -116,8 +116,8 @@ class WhatIf:
                 rows.append(
                     OtherRound(
                         aggregated.published.round,
-                        recorded.accuracy,
-                        score.accuracy,
+                        recorded.value,
+                        score.value,
                         recorded.loss,
                         score.loss,
                         len(aggregated.users),
@@ -153,8 +153,8 @@ class WhatIf:
             whole = evaluate(aggregated.model).score
             for user in aggregated.users:
                 score = evaluate(aggregated.without(user)).score
-                changes = (whole.accuracy - score.accuracy, whole.loss - score.loss)
-                rows.append(Influence(chosen, user, score.accuracy, score.loss, *changes))
+                changes = (whole.value - score.value, whole.loss - score.loss)
+                rows.append(Influence(chosen, user, score.value, score.loss, *changes))
                 progress(len(rows), len(aggregated.users))
         return sorted(rows, key=lambda row: (row.loss_change, row.user))
 

@@ -73,7 +73,7 @@ def comparison_table(result: Comparison) -> Table:
         table.add_column(heading, justify="left" if not heading else "right")
     a, b = result.a.score, result.b.score
     metric = metric_in(a)
-    table.add_row(metric.name, metric.text(a.accuracy), metric.text(b.accuracy), metric.change(b.accuracy - a.accuracy))
+    table.add_row(metric.name, metric.text(a.value), metric.text(b.value), metric.change(b.value - a.value))
     table.add_row("loss", f"{a.loss:.4f}", f"{b.loss:.4f}", f"{b.loss - a.loss:+.4f}")
     if a.mean_absolute_error is not None and b.mean_absolute_error is not None:
         first, second = a.mean_absolute_error, b.mean_absolute_error

@@ -70,7 +70,7 @@ def _best(view: RunView) -> str:
     if better is None:
         return ""
     note = choice_note(better.round, view.held_out_accuracy)
-    quality = f"{metric_in(better.score).text(better.score.accuracy)} on held-out {things_in(view)}{note}"
+    quality = f"{metric_in(better.score).text(better.score.value)} on held-out {things_in(view)}{note}"
     if better.round or note:
         return f"; the best model is {f'that of {better.name}' if better.round else better.name}: {quality}"
     newest = view.newest_evaluation
@@ -156,13 +156,13 @@ def _on_own(view: RunView, round_number: int) -> str | None:
 def _evaluated(data: ModelEvaluated, view: RunView) -> str:
     metric, error = metric_in(data.updated), error_text(data.updated.mean_absolute_error)
     if data.round == 0:
-        return f"base model: {metric.named(data.base.accuracy)} on {data.images} held-out {things_in(view)}"
-    round_, gain = view.rounds[data.round], metric.change(data.updated.accuracy - data.base.accuracy)
+        return f"base model: {metric.named(data.base.value)} on {data.images} held-out {things_in(view)}"
+    round_, gain = view.rounds[data.round], metric.change(data.updated.value - data.base.value)
     rejected = f", {round_.rejections} rejected" if round_.rejections else ""
     took = f", {round_.seconds:.1f} s" if round_.seconds is not None else ""
     backdoor = "" if data.updated.backdoor is None else f"backdoor {data.updated.backdoor:.1%}, "
     return (
-        f"round {data.round}: {metric.named(data.updated.accuracy)} on held-out {things_in(view)} ({gain}), "
+        f"round {data.round}: {metric.named(data.updated.value)} on held-out {things_in(view)} ({gain}), "
         f"{f'mean error {error}, ' if error else ''}{backdoor}loss {data.updated.loss:.3f}, "
         f"{round_.counted} of {round_.users} updates{rejected}{took}"
     )

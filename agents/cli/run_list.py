@@ -71,7 +71,7 @@ class ListedRun:
     @property
     def accuracy(self) -> float | None:
         """Accuracy or R² of the newest evaluated model."""
-        return self.score.accuracy if self.score else None
+        return self.score.value if self.score else None
 
     @property
     def quality(self) -> str:
@@ -132,7 +132,7 @@ def run_show(
         "status": f"{summary.status}{reason}{f' [{summary.code}]' if summary.code else ''}",
         "started": f"{summary.time.astimezone():%Y-%m-%d %H:%M:%S}",
         "models": f"{summary.models} of {number_of(config.rounds, 'rounds')}",
-        metric.name: "not evaluated yet" if score is None else metric.text(score.accuracy),
+        metric.name: "not evaluated yet" if score is None else metric.text(score.value),
         **({"mean error": error} if score and (error := error_text(score.mean_absolute_error)) else {}),
         **({"best": best_model(best)} if (best := summary.best) else {}),
         "users": f"{config.users} with {examples_per_user(summary.started)}, {config.fraction:.0%} per round",
@@ -206,7 +206,7 @@ def best_model(best: ScoredRound | None) -> str:
     """Return the accuracy or R² and the round of the best model, such as ``74.2%, round 2``."""
     if best is None:
         return ""
-    return f"{metric_in(best.score).text(best.score.accuracy)}, {best.name if best.round else 'base'}"
+    return f"{metric_in(best.score).text(best.score.value)}, {best.name if best.round else 'base'}"
 
 
 async def _summaries(run: str) -> list[ListedRun]:

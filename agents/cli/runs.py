@@ -124,7 +124,7 @@ def run_start(
     """
     run = valid_token(name or new_run_name())
     if from_round is not None and not from_run:
-        raise typer.BadParameter("--round needs --from RUN")
+        raise typer.BadParameter("--round needs --from RUN; the number of rounds is --rounds")
     if from_run:
         if settings is not None:
             raise typer.BadParameter("--from and --config exclude each other: both name the settings")

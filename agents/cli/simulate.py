@@ -36,6 +36,7 @@ from fedbus.agents.schemas.events import ModelEvaluated
 from fedbus.agents.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.simulation.fleet_spec import FLEETS
 from fedbus.agents.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.process.folders import temporary_folder
 from fedbus.bus.recording.files import check_recording_name, check_recording_output
@@ -103,7 +104,7 @@ def simulate_command(
     run = valid_token(options["name"] or new_run_name("simulation"))
     from_run, from_round, settings = options["from_run"], options["from_round"], options["settings"]
     if from_round is not None and not from_run:
-        raise typer.BadParameter("--round needs --from")
+        raise typer.BadParameter("--round needs --from RUN; the number of rounds is --rounds")
     if from_run and settings is not None:
         raise typer.BadParameter("--from and --config exclude each other: both name the settings")
     with temporary_folder("simulate") as folder:
@@ -211,11 +212,14 @@ async def _held_back_results(simulated: SimulatedBus) -> UserResults | None:
 @contextmanager
 def _progress(rounds: int) -> Iterator[Any]:
     """Show how far a run is. Yield a function that takes its events."""
-    with progress_bar("rounds", rounds) as show:
+    done = 0
+    with progress_bar("rounds", rounds) as show, repeating(lambda text: show(done, text=text)) as begin:
+        begin("evaluating the base model, and training round 1")
 
         def watch(stored: Stored) -> None:
+            nonlocal done
             if isinstance(data := stored.event.data, ModelEvaluated):
-                metric = metric_in(data.updated)
-                show(data.round, text=f"round {data.round}: {metric.name} {metric.text(data.updated.accuracy)}")
+                metric, done = metric_in(data.updated), data.round
+                begin(f"round {data.round}: {metric.name} {metric.text(data.updated.value)}")
 
         yield watch

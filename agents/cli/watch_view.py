@@ -206,11 +206,11 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
     scores = [view.base, *(score for _, score in evaluated)]
     first, last = scores[0], scores[-1]
     if len(scores) == 1:
-        yield _row("base", f"{metric.named(first.accuracy)}, loss {first.loss:.3f}")
+        yield _row("base", f"{metric.named(first.value)}, loss {first.loss:.3f}")
         return
     curve = sparkline([score.accuracy for score in scores], width, plain=plain)
-    gain = f", {metric.change(last.accuracy - first.accuracy)}"
-    start, end = metric.text(first.accuracy), metric.text(last.accuracy)
+    gain = f", {metric.change(last.value - first.value)}"
+    start, end = metric.text(first.value), metric.text(last.value)
     yield _row(
         "held-out" if metric.is_percentage else metric.name, f"{start} ", (curve, "green"), " ", (end, "bold"), gain
     )
@@ -218,7 +218,7 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
     yield _row("loss", f"{first.loss:.3f} ", (curve, "magenta"), f" {last.loss:.3f}")
     if better := view.best_before_newest:
         note = choice_note(better.round, view.held_out_accuracy)
-        yield _row("best", f"{better.name}, {metric.text(better.score.accuracy)} on held-out {things_in(view)}{note}")
+        yield _row("best", f"{better.name}, {metric.text(better.score.value)} on held-out {things_in(view)}{note}")
     if first.backdoor is not None and last.backdoor is not None:
         yield _row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))
 
@@ -242,7 +242,7 @@ def _rounds(view: RunView) -> Listing:
             _round_cells(round_, metric, own.get(round_.number), is_best=round_.number == marked) for round_ in newest
         ][::-1]
         if len(rows) < height - 1:
-            quality = f"{BEST if marked == 0 else ''}{metric.text(base.accuracy)}"
+            quality = f"{BEST if marked == 0 else ''}{metric.text(base.value)}"
             cells = metric.cells(own.get(0), quality, base.mean_absolute_error)
             rows.insert(0, ("base", *cells, f"{base.loss:.3f}", "", "", ""))
         headings = ("round", *metric.headings(things_in(view)), "loss", "trained", "updates", "seconds")
@@ -255,7 +255,7 @@ def _round_cells(round_: RoundView, metric: Metric, own: float | None, *, is_bes
     score = round_.evaluation.updated if round_.evaluation else None
     quality = "failed" if round_.phase == "failed" else ""
     if score:
-        quality = f"{BEST if is_best else ''}{metric.text(score.accuracy)}"
+        quality = f"{BEST if is_best else ''}{metric.text(score.value)}"
     return (
         str(round_.number),
         *metric.cells(own, quality, score.mean_absolute_error if score else None),

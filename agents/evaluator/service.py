@@ -86,8 +86,8 @@ class Evaluator:
             log.info(
                 "%s %.4f, base %.4f",
                 metric_in(evaluated.updated).name,
-                evaluated.updated.accuracy,
-                evaluated.base.accuracy,
+                evaluated.updated.value,
+                evaluated.base.value,
                 extra={"run": started.run, "round": number},
             )
 

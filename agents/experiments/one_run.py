@@ -57,7 +57,7 @@ def run_in_process(connection: Connection, run: PlannedRun, name: str, path: Pat
 
     def watch(stored: Stored) -> None:
         if isinstance(data := stored.event.data, ModelEvaluated):
-            connection.send(RoundScored(data.round, data.updated.accuracy, _memory(workers)))
+            connection.send(RoundScored(data.round, data.updated.value, _memory(workers)))
 
     options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch)
     try:

@@ -43,7 +43,7 @@ class Successor:
     file: RunFile
 
     def __str__(self) -> str:
-        score = "" if self.score is None else f" ({metric_in(self.score).named(self.score.accuracy)})"
+        score = "" if self.score is None else f" ({metric_in(self.score).named(self.score.value)})"
         model = name_of(0) if self.round == 0 else f"the model of {name_of(self.round)}"
         return f"{model} of {self.run}{score}"
 

@@ -66,8 +66,8 @@ class RunModels:
             return ""
         metric = metric_in(scored.score)
         return (
-            f"{name_of(number)} has an {metric.name} of {metric.text(scored.score.accuracy)}, and {best.name} "
-            f"{metric.text(best.score.accuracy)}: --round best selects that one"
+            f"{name_of(number)} has an {metric.name} of {metric.text(scored.score.value)}, and {best.name} "
+            f"{metric.text(best.score.value)}: --round best selects that one"
         )
 
 

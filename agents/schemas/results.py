@@ -101,6 +101,17 @@ class Score(Frozen):
         "takes for the target class if they have the patch",
         exclude_if=lambda rate: rate is None,
     )
+    negative_r2: float | None = Field(
+        default=None,
+        lt=0,
+        description="only if R² is negative: its value. Earlier versions did not record it",
+        exclude_if=lambda r2: r2 is None,
+    )
+
+    @property
+    def value(self) -> float:
+        """The accuracy, or R² with its sign. Tables and texts show this one."""
+        return self.negative_r2 or self.accuracy
 
 
 class Halves(Frozen):

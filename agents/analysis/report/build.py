@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from fedbus.agents.analysis.report.model import (
     BestModel,
@@ -22,6 +23,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults
 from fedbus.agents.core.views.user_summary import summary_of
 from fedbus.agents.schemas.engine_kinds import KINDS
+from fedbus.agents.schemas.results import Score
 from fedbus.agents.schemas.run_config import REGRESSION
 from fedbus.bus.errors import FedbusError
 
@@ -98,7 +100,7 @@ def _round_report(view: RoundView, own_accuracy: float | None) -> RoundReport:
     return RoundReport(
         round=view.number,
         own_accuracy=own_accuracy,
-        accuracy=score.accuracy if score else None,
+        accuracy=score.value if score else None,
         loss=score.loss if score else None,
         mean_absolute_error=score.mean_absolute_error if score else None,
         backdoor=score.backdoor if score else None,
@@ -121,7 +123,7 @@ def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
     digest, newest = models[-1] if models else view.started.base_model.sha256, view.newest_evaluation
     if newest is None or newest.model != digest:
         return FinalModel(model_sha256=digest)
-    return FinalModel(**dict(newest.updated), model_sha256=digest)
+    return FinalModel(**_fields(newest.updated), model_sha256=digest)
 
 
 def _best(view: RunView) -> BestModel | None:
@@ -131,8 +133,12 @@ def _best(view: RunView) -> BestModel | None:
     published = view.rounds[best.round].rules.published if best.round else None
     model = published.model if published else view.started.base_model
     return BestModel(
-        round=best.round, **dict(best.reported), model_sha256=model.sha256, is_independent=best.halves is not None
+        round=best.round, **_fields(best.reported), model_sha256=model.sha256, is_independent=best.halves is not None
     )
+
+
+def _fields(score: Score) -> dict[str, Any]:
+    return score.model_dump(exclude={"negative_r2"}) | {"accuracy": score.value}
 
 
 def _client_counts(view: RunView) -> ClientCounts:

@@ -196,7 +196,7 @@ class Report(Frozen):
     @property
     def held_out_by_round(self) -> dict[int, float]:
         """The accuracy or R² of each model on the held-out examples, by round."""
-        known = [(0, self.base.accuracy if self.base else None), *((row.round, row.accuracy) for row in self.rounds)]
+        known = [(0, self.base.value if self.base else None), *((row.round, row.accuracy) for row in self.rounds)]
         return {number: accuracy for number, accuracy in known if accuracy is not None}
 
     @property

@@ -27,9 +27,12 @@ def summary_table(report: Report, *, note: str = "") -> Table:
     metric, own = metric_of(report.kind), report.own_by_round
     has_backdoor = report.base is not None and report.base.backdoor is not None
     for heading in metric.headings(noun_for_examples(report.kind)):
-        title = f"{metric.name} on {heading}" if metric.is_percentage else heading
-        # The title breaks before the last words.
-        table.add_column(title, justify="right", max_width=max(len(heading), len(f"{metric.name} on")))
+        if metric.is_percentage:
+            # The title breaks before the last words.
+            start = f"{metric.name} on"
+            table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
+        else:
+            table.add_column(heading, justify="right")
     for heading in (*["backdoor"] * has_backdoor, "loss", "trained", "updates", "time"):
         table.add_column(heading, justify="right")
 

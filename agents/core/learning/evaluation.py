@@ -61,6 +61,6 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
         if any(len(row) != len(confusion) for row in confusion) or not any(map(any, confusion)):
             raise ValueError("a confusion matrix must be square and count at least one image")
         error = score.mean_absolute_error
-        fit = None if error is None else Fit(score.accuracy, error)
+        fit = None if error is None else Fit(score.value, error)
         both.append(replace(scores_of_counts(confusion, score.loss, fit), backdoor=score.backdoor, halves=halves))
     return both[0], both[1]

@@ -45,10 +45,17 @@ class EvaluationDetails(Frozen):
 
 
 class Fit(NamedTuple):
-    """How well estimates of a quantity fit the labels: R², 0 if it is negative, and the mean absolute error."""
+    """How well estimates of a quantity fit the labels: R² and the mean absolute error."""
 
     r2: float
     mean_absolute_error: float
+
+    def score(self, loss: float) -> Score:
+        """Return the score with this loss. Its ``accuracy`` stays within 0 and 1, as the schema of events promises."""
+        negative = self.r2 if self.r2 < 0 else None
+        return Score(
+            accuracy=max(0.0, self.r2), loss=loss, mean_absolute_error=self.mean_absolute_error, negative_r2=negative
+        )
 
 
 @dataclass(frozen=True)
@@ -74,7 +81,7 @@ class ModelScores:
     def score(self) -> Score:
         """The accuracy and the loss. For a quantity, R² takes the place of the accuracy."""
         if self.fit is not None:
-            return Score(accuracy=self.fit.r2, loss=self.loss, mean_absolute_error=self.fit.mean_absolute_error)
+            return self.fit.score(self.loss)
         correct = sum(row[at] for at, row in enumerate(self.by_class.confusion))
         return Score(accuracy=correct / self.images, loss=self.loss, backdoor=self.backdoor)
 

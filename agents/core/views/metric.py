@@ -1,6 +1,6 @@
 """The metric by which the models of a run are compared: accuracy, or R² if they estimate a quantity.
 
-``Score.accuracy`` holds its value in both cases. Texts for people name and format it as defined here.
+``Score.value`` holds its value in both cases. Texts for people name and format it as defined here.
 ``browser_client/src/dashboard/metric.ts`` does the same for the dashboard.
 """
 
@@ -14,7 +14,7 @@ from fedbus.agents.schemas.run_config import DEFAULT_KIND, REGRESSION
 
 
 class Metric(NamedTuple):
-    """A metric with values from 0 to 1.
+    """A metric whose best value is 1.
 
     Attributes:
         name: its name in texts.

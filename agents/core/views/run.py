@@ -151,15 +151,15 @@ class RunView:
     @property
     def held_out_accuracy(self) -> dict[int, float]:
         """The accuracy or R² of each evaluated model on the held-out examples, by round."""
-        base = {0: self.base.accuracy} if self.base is not None else {}
+        base = {0: self.base.value} if self.base is not None else {}
         evaluated = sorted((number, round_.evaluation) for number, round_ in self.rounds.items() if round_.evaluation)
-        return base | {number: evaluation.updated.accuracy for number, evaluation in evaluated}
+        return base | {number: evaluation.updated.value for number, evaluation in evaluated}
 
     @property
     def best_before_newest(self) -> ScoredRound | None:
         """The best round if its accuracy is higher than that of the last evaluated one, else None."""
         best, accuracy = self.best, self.held_out_accuracy
-        return best if best is not None and best.score.accuracy > accuracy[max(accuracy)] else None
+        return best if best is not None and best.score.value > accuracy[max(accuracy)] else None
 
     @property
     def own_accuracy(self) -> dict[int, float]:

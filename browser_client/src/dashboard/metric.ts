@@ -25,11 +25,14 @@ const ACCURACY: Metric = {
   change: (difference) => signedPoints(100 * difference),
 };
 
+const plain: Metric['text'] = (value) => (value === null ? NONE : value.toFixed(3));
+
 const R2: Metric = {
   name: 'R²',
   unitOfChange: 'change of R²',
   hasClasses: false,
-  text: (value) => (value === null ? NONE : value.toFixed(3)),
+  // `Score.accuracy` is 0 for every negative R².
+  text: (value) => (value === 0 ? '≤ 0' : plain(value)),
   change: (difference) => `${difference >= 0 ? '+' : '−'}${Math.abs(difference).toFixed(3)}`,
 };
 
@@ -53,7 +56,7 @@ export function sharedName(kinds: readonly (string | null)[]): string {
 
 /** Format a value on an axis that several runs share. If they have different metrics, it has no unit. */
 export const sharedText = (kinds: readonly (string | null)[]): Metric['text'] =>
-  new Set(kinds.map(metricOf)).size > 1 ? R2.text : metricOf(kinds[0] ?? null).text;
+  new Set(kinds.map(metricOf)).size > 1 ? plain : metricOf(kinds[0] ?? null).text;
 
 /** Format a mean absolute error. */
 export const errorText = (error: number | null | undefined): string =>

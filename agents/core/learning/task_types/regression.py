@@ -71,18 +71,16 @@ class Regression(Vectors):
             scores_of_counts(
                 np.bincount(cells, minlength=count**2).reshape(count, count).tolist(),
                 whole.loss,
-                Fit(whole.accuracy, whole.mean_absolute_error),
+                Fit(whole.value, whole.mean_absolute_error),
             ),
             halves=scores_of_halves(lambda half: self._score(errors[half], true[half]), len(labels)),
         )
 
     def _score(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> Score:
         loss, variance = float((errors**2).mean()), float(true.var())
-        return Score(
-            accuracy=max(0.0, 1 - loss / variance) if variance > 0 else float(loss == 0),
-            loss=loss,
-            mean_absolute_error=float(np.abs(errors).mean()) * self._deviation,
-        )
+        # The variance of equal labels can be a rounding error above 0.
+        r2 = 1 - loss / variance if np.ptp(true) > 0 else float(loss == 0)
+        return Fit(r2, float(np.abs(errors).mean()) * self._deviation).score(loss)
 
     def _errors(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
         errors = standardised_estimates(outputs, self._levels) - self._levels[labels]

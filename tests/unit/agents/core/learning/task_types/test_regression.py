@@ -8,14 +8,17 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
+from fedbus.agents.analysis.report.build import build_report
 from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
 from fedbus.agents.core.learning.ranges import range_indices, ranges_of
 from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
 from fedbus.artifacts.quantities import standardised_levels
 from fedbus.data.errors import UserDatasetError
-from tests.builders import ANY_REF
+from tests.builders import ANY_REF, RUN, config, run_started
 from tests.unit.agents.core.learning.models import TABLE
+from tests.vectors.run_views import Case
 
 LEVELS = tuple(str(100 + 10 * at) for at in range(31))
 PRICES = VectorSpec(
@@ -57,6 +60,18 @@ def test_a_diverged_or_useless_model_has_finite_scores() -> None:
         assert score.accuracy == 0
         assert math.isfinite(score.loss)
         assert math.isfinite(score.mean_absolute_error or math.inf)
+
+
+def test_a_negative_r2_keeps_its_value_in_events_and_reports() -> None:
+    scores = KIND.scores(outputs_for([400, 100]), np.array([0, 30]))
+    assert (scores.score.accuracy, scores.score.value) == (0, pytest.approx(-3, rel=1e-4))
+    evaluated = evaluation_of(RUN, 0, run_started(config()).base_model.sha256, scores, scores, ANY_REF)
+    assert scores_in(evaluated, details_of(LEVELS, scores, scores)) == (scores, scores)
+    case = Case(RunView(RUN))
+    case.add(run_started(config()))
+    case.add(evaluated)
+    report = build_report(case.view, None)
+    assert report.final.accuracy == report.best.accuracy == report.held_out_by_round[0] == scores.score.value
 
 
 def test_an_evaluation_has_a_small_table_of_true_and_estimated_ranges() -> None:
