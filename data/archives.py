@@ -1,14 +1,18 @@
-"""Unpack ZIP files that other people packed: within limits, and only into the given folder."""
+"""Unpack ZIP and tar files that other people packed: within limits, and only into the given folder."""
 
 from __future__ import annotations
 
+import gzip
 import lzma
 import stat
+import tarfile
 import zipfile
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath, PureWindowsPath
+from typing import IO
 
 from fedbus.data.errors import ArchiveError
 from fedbus.data.files import MAX_RATIO, printable, size_text
@@ -24,7 +28,12 @@ _BLOCK = 1 << 20
 """Bytes that are unpacked at a time."""
 _IS_UTF8, _IS_ENCRYPTED = 0x800, 0x1
 """Bits of an entry's flags (PKWARE's APPNOTE, section 4.4.4)."""
-_DAMAGED = (zipfile.BadZipFile, zlib.error, lzma.LZMAError, EOFError, ValueError)
+_DAMAGED = (zipfile.BadZipFile, tarfile.TarError, gzip.BadGzipFile, zlib.error, lzma.LZMAError, EOFError, ValueError)
+_TAR = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz")
+_YOURSELF = "unpack it yourself, and use the folder"
+
+_Entry = tuple[str, IO[bytes] | None, float, float]
+"""Name of an entry, its content unless it is a link or a device, the share before it, and that of each of its bytes."""
 
 
 @dataclass(frozen=True)
@@ -41,8 +50,8 @@ class Unpacked:
 
 
 def is_archive(path: Path) -> bool:
-    """Return whether a path names a ZIP file. Spreadsheets and NPZ files are ZIP files too, but have other names."""
-    return path.suffix.lower() == ".zip" and path.is_file()
+    """Return whether a path names a ZIP or tar file. Spreadsheets and NPZ files are ZIP files with other names."""
+    return path.name.lower().endswith((".zip", *_TAR)) and path.is_file()
 
 
 def unpack(
@@ -53,12 +62,12 @@ def unpack(
     max_bytes: int = MAX_BYTES,
     progress: Callable[[float], None] = lambda share: None,
 ) -> Unpacked:
-    """Unpack a ZIP file into an empty folder, which is created if necessary.
+    """Unpack a ZIP or tar file into an empty folder, which is created if necessary.
 
     If this fails, the folder may contain some of the files.
 
     Args:
-        archive: the ZIP file.
+        archive: the ZIP or tar file.
         folder: the folder to write to.
         max_files: maximum number of files.
         max_bytes: maximum size of all files together.
@@ -67,21 +76,20 @@ def unpack(
     Raises ArchiveError if the archive is damaged, encrypted or exceeds a limit, or if a file would be outside `folder`.
     """
     name = printable(archive.name)
+    read = _tar_entries if name.lower().endswith(_TAR) else _zip_entries
+    left_out, has_files = [], False
     try:
-        with zipfile.ZipFile(archive) as opened:
-            entries = [entry for entry in opened.infolist() if not _is_folder(entry)]
-            files = [(entry, _path_of(entry, name)) for entry in entries if _is_file(entry)]
-            total = _check_size([entry for entry, _ in files], name, max_files, max_bytes)
-            folder.mkdir(parents=True, exist_ok=True)
-            done = 0
-            for entry, path in files:
-                target = folder / path
+        with closing(read(archive, name, max_files, max_bytes)) as entries:
+            for entry, packed, share, step in entries:
+                if packed is None:
+                    left_out.append(entry)
+                    continue
+                target, has_files = folder / _path_of(entry, name), True
                 _make_parent(target, name)
-                with opened.open(entry) as packed, target.open("wb") as unpacked:
+                with target.open("wb") as unpacked:
                     while block := packed.read(_BLOCK):
                         unpacked.write(block)
-                        done += len(block)
-                        progress(done / max(1, total))
+                        progress(min(1, share + step * packed.tell()))
     except NotImplementedError as error:
         raise ArchiveError(
             f"{name} is packed in a way that fedbus cannot read: {error}",
@@ -93,9 +101,9 @@ def unpack(
         ) from error
     except OSError as error:
         raise ArchiveError(f"{name} cannot be unpacked: {error.strerror or error}") from error
-    if not files:
+    if not has_files:
         raise ArchiveError(f"{name} has no files")
-    return Unpacked(content_of(folder), tuple(_name_of(entry) for entry in entries if not _is_file(entry)))
+    return Unpacked(content_of(folder), tuple(left_out))
 
 
 def content_of(folder: Path) -> Path:
@@ -119,20 +127,54 @@ def _visible(folder: Path) -> list[Path]:
     return [path for path in folder.iterdir() if not path.name.startswith(".") and path.name != "__MACOSX"]
 
 
-def _check_size(entries: list[zipfile.ZipInfo], name: str, max_files: int, max_bytes: int) -> int:
-    """Return the size of all files, as the archive declares it. `zipfile` never unpacks more than that."""
-    if len(entries) > max_files:
-        raise ArchiveError(f"{name} has {len(entries):,} files; at most {max_files:,} are allowed")
-    total, packed = sum(entry.file_size for entry in entries), sum(entry.compress_size for entry in entries)
+def _zip_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Generator[_Entry]:
+    """Yield the entries of a ZIP file, after checking all of them. `zipfile` unpacks no more than they declare."""
+    with zipfile.ZipFile(archive) as opened:
+        entries = [entry for entry in opened.infolist() if not _is_folder(entry)]
+        files = list(filter(_is_file, entries))
+        for entry in files:
+            if entry.flag_bits & _IS_ENCRYPTED:
+                raise ArchiveError(f"{name} is protected by a password", hint=_YOURSELF)
+            _path_of(_name_of(entry), name)
+        total, done = sum(entry.file_size for entry in files), 0
+        _check_size(name, len(files), total, sum(entry.compress_size for entry in files), max_files, max_bytes)
+        yield from ((_name_of(entry), None, 0, 0) for entry in entries if not _is_file(entry))
+        for entry in files:
+            with opened.open(entry) as packed:
+                yield _name_of(entry), packed, done / max(1, total), 1 / max(1, total)
+            done += entry.file_size
+
+
+def _tar_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Generator[_Entry]:
+    """Yield the entries of a tar file. It has no directory, so the limits are checked before each entry."""
+    size, total = archive.stat().st_size, 0
+    with archive.open("rb") as stream, tarfile.open(fileobj=stream) as opened:
+        for count, entry in enumerate(opened, 1):
+            total += max(0, entry.size)
+            _check_size(name, count, total, size, max_files, max_bytes, "at least ")
+            if entry.islnk():
+                raise ArchiveError(f"{name} has hard links, such as {quoted(printable(entry.name))}", hint=_YOURSELF)
+            if not entry.isdir():
+                yield entry.name, opened.extractfile(entry) if entry.isfile() else None, stream.tell() / size, 0
+        # The checksum of a compressed file follows the last entry. Anything but zeros there is a damaged header.
+        if opened.fileobj is not None and any(opened.fileobj.read(_BLOCK)):
+            raise tarfile.ReadError("an entry cannot be read")
+
+
+def _check_size(name: str, count: int, total: int, packed: int, max_files: int, max_bytes: int, some: str = "") -> None:
+    """Raise ArchiveError if `count` files with `total` bytes exceed a limit. `some` precedes these numbers."""
+    if count > max_files:
+        raise ArchiveError(f"{name} has {some}{count:,} files; at most {max_files:,} are allowed")
     if total > max_bytes:
-        raise ArchiveError(f"{name} has {size_text(total)} when unpacked; at most {size_text(max_bytes)} are allowed")
+        raise ArchiveError(
+            f"{name} has {some}{size_text(total)} when unpacked; at most {size_text(max_bytes)} are allowed"
+        )
     if total > HARMLESS_BYTES and total > MAX_RATIO * packed:
         raise ArchiveError(
             f"{name} would grow from {size_text(packed)} to {size_text(total)}, as archives do that are made to "
             "fill disks",
             hint="unpack it yourself if you trust it, and use the folder",
         )
-    return total
 
 
 def _is_folder(entry: zipfile.ZipInfo) -> bool:
@@ -145,16 +187,12 @@ def _is_file(entry: zipfile.ZipInfo) -> bool:
     return kind in (0, stat.S_IFREG)
 
 
-def _path_of(entry: zipfile.ZipInfo, archive: str) -> PurePosixPath:
-    """Return the path of an entry below the folder. Raise ArchiveError if it is encrypted, or outside the folder."""
-    name = _name_of(entry)
-    shown = quoted(name)
-    if entry.flag_bits & _IS_ENCRYPTED:
-        raise ArchiveError(f"{archive} is protected by a password", hint="unpack it yourself, and use the folder")
+def _path_of(name: str, archive: str) -> PurePosixPath:
+    """Return the path of an entry below the folder. Raise ArchiveError if it is outside the folder."""
     path = PurePosixPath(name)
     if path.is_absolute() or PureWindowsPath(name).drive or ".." in path.parts or not path.parts:
         raise ArchiveError(
-            f"{archive} has a file that would be written outside its folder: {shown}",
+            f"{archive} has a file that would be written outside its folder: {quoted(printable(name))}",
             hint="pack the folder again, with paths relative to it",
         )
     return path

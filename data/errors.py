@@ -60,7 +60,7 @@ class TextError(FedbusError):
 
 
 class ArchiveError(FedbusError):
-    """A ZIP file is damaged, encrypted or too large, or would write outside its folder."""
+    """A ZIP or tar file is damaged, encrypted or too large, or would write outside its folder."""
 
     code = "archive_unusable"
 

@@ -1,10 +1,12 @@
-"""ZIP files are unpacked into the given folder only, and damaged or dangerous ones are refused with the cause."""
+"""Archives are unpacked into the given folder only, and damaged or dangerous ones are refused with the cause."""
 
 from __future__ import annotations
 
+import io
 import random
 import re
 import stat
+import tarfile
 import zipfile
 from pathlib import Path
 
@@ -126,3 +128,32 @@ def test_damaged_archives_give_an_error_that_says_so(tmp_path: Path) -> None:
             assert [child.name for child in out.iterdir()] == ["inner"]
     assert len(messages) > 80
     assert [message for message in messages if not message.startswith("a.zip ")] == []
+
+
+def tar_of(path: Path, *names: str, kind: bytes = tarfile.REGTYPE) -> Path:
+    with tarfile.open(path, "w:gz") as archive:
+        for name in ("data/first", *names):
+            entry = tarfile.TarInfo(name)
+            entry.type = kind if name in names else tarfile.REGTYPE
+            entry.size, entry.linkname = (3, "") if entry.isfile() else (0, "data/first")
+            archive.addfile(entry, io.BytesIO(b"abc"))
+    return path
+
+
+def test_a_tar_file_is_unpacked_with_the_same_limits(tmp_path: Path) -> None:
+    path, out = tmp_path / "a.tar.gz", tmp_path / "out"
+    assert archives.is_archive(tar_of(path, "./data/neg/1"))
+    assert (unpack(path, out).content / "neg" / "1").read_bytes() == b"abc"
+    with pytest.raises(ArchiveError, match="at least 2 files"):
+        unpack(path, out, max_files=1)
+    with pytest.raises(ArchiveError, match="when unpacked"):
+        unpack(path, out, max_bytes=5)
+    path.write_bytes(path.read_bytes()[:-8] + bytes(8))
+    with pytest.raises(ArchiveError, match="damaged"):
+        unpack(path, out)
+    with pytest.raises(ArchiveError, match="outside its folder"):
+        unpack(tar_of(path, "../above"), out)
+    with pytest.raises(ArchiveError, match="hard links"):
+        unpack(tar_of(path, "link", kind=tarfile.LNKTYPE), out)
+    assert unpack(tar_of(path, "link", kind=tarfile.SYMTYPE), out).left_out == ("link",)
+    assert files_in(tmp_path) == {"a.tar.gz", "out/data/first", "out/data/neg/1"}
