@@ -34,6 +34,7 @@ from fedbus.data.tables.files import has_table, read_table
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.table import Table
+from fedbus.data.text_folders import read_text_classes
 from fedbus.data.texts import is_text, read_texts
 
 _LISTED = 1_000
@@ -61,12 +62,21 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
     data = [path for path in first if not _ABOUT.fullmatch(path.name)]
     may_have_tables = not has_images and options.read_as != "text" and options.speaker is None
     if may_have_tables:
-        if len(first) < _LISTED and data and (joined := read_row_files(folder, data, options)):
+        if (
+            len(first) < _LISTED
+            and data
+            and not options.wants_windows
+            and (joined := read_row_files(folder, data, options))
+        ):
             return joined
         if data and all(path.suffix == ".npy" for path in data):
             return {WHOLE: _classes_of_arrays(folder, [path for path in files() if path.suffix == ".npy"], options)}
     if may_have_tables and (tables := _tables_in(files(), options, note)):
         return _table_parts(folder, tables, options, note)
+    if not (has_images or options.wants_windows):
+        undescribed = (path for path in files() if not _ABOUT.fullmatch(path.name))
+        if classified := read_text_classes(folder, undescribed, options, note):
+            return classified
     if all(map(is_text, files())):
         check_prose(folder, files(), options)
         options.reject_except(TEXT_OPTIONS, "a folder of text files")

@@ -107,6 +107,11 @@ def find_parts(folders: Collection[Folders], *, classes_from: int | None = None)
     return {}
 
 
+def are_numbered(names: Sequence[str]) -> bool:
+    """Return whether folders have names such as author1 or 2024, which rarely are classes."""
+    return _Level(0, names).likeness_to_users >= 2
+
+
 @dataclass(frozen=True)
 class _Level:
     """A level whose folders can be classes or users."""

@@ -13,14 +13,15 @@ from fedbus.data.examples import Examples
 from fedbus.data.part_names import TEST, TRAIN, VALIDATION, WHOLE
 from fedbus.data.prepare import ImageSource
 from fedbus.data.source_options import Note, SourceOptions
+from fedbus.data.table_examples import LabelledTexts
 from fedbus.data.table_folders import join_tables
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.marks import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.texts import Texts
 
-Part = list[ImageSource] | Table | Texts | Examples
-"""Images to prepare, a table, texts, or the images of an IDX file."""
+Part = list[ImageSource] | Table | Texts | LabelledTexts | Examples
+"""Images to prepare, a table, texts to continue or to classify, or the images of an IDX file."""
 
 
 def choose_parts(source: Path, parts: Mapping[str, Part], options: SourceOptions, note: Note) -> list[Part]:
@@ -58,6 +59,10 @@ def merge_parts(
     if isinstance(first, list):
         images = [image for part in parts.values() if isinstance(part, list) for image in part]
         return sorted(images, key=lambda image: _listing_order(image.name))
+    if isinstance(first, LabelledTexts):
+        texts = [part for part in parts.values() if isinstance(part, LabelledTexts)]
+        rows = [row for part in texts for row in zip(part.texts, part.labels, part.users, part.rows, strict=True)]
+        return LabelledTexts(*zip(*rows, strict=True))
     if isinstance(first, Examples):
         arrays = [part for part in parts.values() if isinstance(part, Examples)]
         if len({part.form for part in arrays}) > 1:

@@ -21,20 +21,22 @@ from fedbus.data.files import some_of
 from fedbus.data.named_arrays import arranged, is_label_name, user_among
 from fedbus.data.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.source_options import SourceOptions
+from fedbus.data.table_use import TEXT
 from fedbus.data.tables.files import ENDINGS, MAX_BYTES, has_table, read_table
-from fedbus.data.tables.table import Table, as_text
+from fedbus.data.tables.table import Table, as_column, as_text
+from fedbus.data.texts import is_text, read_texts
 
 _NAMES_BYTES = 1 << 20
 """Most bytes of a file with the names of columns or classes."""
 _COLUMN_NAMES = re.compile(r"(features?|columns?)([_-]?names)?\.txt", re.IGNORECASE)
-_CLASS_NAMES = re.compile(r"(.*[_-])?(labels|classes|(label|class)[_-]?names)\.txt", re.IGNORECASE)
+_CLASS_NAMES = re.compile(r"(.*[_-])?(labels|classes|mapping|(label|class)[_-]?names)\.txt", re.IGNORECASE)
 
 
 def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) -> dict[str, Table]:
     """Return a table for each part of a folder in which one file has the labels of the rows of another one.
 
-    A third file may have their users. Lists such as ``features.txt`` and ``activity_labels.txt`` name the columns and
-    the classes. The result is empty for other folders.
+    The rows may be lines of text. A third file may have their users. Lists such as ``features.txt`` and
+    ``activity_labels.txt`` name the columns and the classes. The result is empty for other folders.
 
     Raises TableError if a file cannot be read, or if the files of a part differ in their number of rows.
     """
@@ -68,9 +70,10 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
 def read_beside(file: Path, options: SourceOptions) -> dict[str, Table]:
     """Return a file such as X_train.txt with the labels of y_train.txt beside it. Other files give no table."""
     own = part_name(file.stem)
-    if own.rest != "x" or not file.is_file():
+    if not (own.rest == "x" or _is_named_text(file)) or not file.is_file():
         return {}
-    beside = [path for path in sorted(file.parent.iterdir()) if part_name(path.stem).part == own.part or _is_list(path)]
+    parts = {path: part_name(path.stem).part for path in sorted(file.parent.iterdir())}
+    beside = [path for path, part in parts.items() if part == own.part or (part == WHOLE and _is_list(path))]
     return read_row_files(
         file.parent, [path for path in beside if path.suffix == file.suffix or _is_list(path)], options
     )
@@ -85,8 +88,8 @@ def _belonging_together(files: Sequence[Path]) -> list[Path]:
     labels = [path for path in labels if not _is_list(path)] or labels
     users = [path for path in files if user_among([path.stem])]
     others = [path for path in files if not is_label_name(path.stem) and path not in users and not _is_list(path)]
-    inputs = [path for path in others if has_table(path) or part_name(path.stem).rest == "x"]
-    inputs = [path for path in inputs if part_name(path.stem).rest == "x"] or inputs
+    inputs = [path for path in others if part_name(path.stem).rest == "x"] or list(filter(has_table, others))
+    inputs = inputs or list(filter(_is_named_text, others)) or others
     if len(inputs) != 1 or len(labels) > 1 or len(users) > 1:
         return []
     return [*inputs, *labels, *users] if labels else inputs
@@ -94,9 +97,17 @@ def _belonging_together(files: Sequence[Path]) -> list[Path]:
 
 def _joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], options: SourceOptions) -> Table | None:
     """Return the columns of the files side by side, or `None` if the files are not examples and their labels."""
-    if not (has_table(files[0]) or _numbers(files[0]) is not None):
+    is_named = _is_named_text(files[0])
+    if not is_named and (has_table(files[0]) or _numbers(files[0]) is not None):
+        table, *others = (_read(path, options) for path in files)
+    elif all(map(is_text, files)):
+        table = _lines(files[0], TEXT, options)
+        others = [_read(p, options) if p.suffix in ENDINGS else _lines(p, "column 1", options) for p in files[1:]]
+        fit = (len(other) == len(table) >= 2 * len({*other.texts([*other.columns][-1], "--label")}) for other in others)
+        if not (is_named or all(fit)):
+            return None
+    else:
         return None
-    table, *others = (_read(path, options) for path in files)
     columns, notes = dict(table.columns), list(table.notes)
     added: list[str] = []
     for path, other in zip(files[1:], others, strict=True):
@@ -144,6 +155,19 @@ def _read(path: Path, options: SourceOptions) -> Table:
     if array_format(path) and len(table.columns) == 1:
         return table.with_columns({"x": next(iter(table.columns.values()))})
     return table
+
+
+def _is_named_text(path: Path) -> bool:
+    """Return whether a file has one text on each line by its name, as ``train_text.txt`` does."""
+    return part_name(path.stem).rest in ("text", "texts", "sentences") and path.suffix.lower() in ("", ".txt")
+
+
+def _lines(path: Path, column: str, options: SourceOptions) -> Table:
+    """Return the lines of a file as a column. Empty lines are rows too, except at the end."""
+    notes: list[str] = []
+    (text,) = read_texts(path, speaker="", encoding=options.encoding, note=notes.append).values()
+    lines = [line.strip() for line in text.rstrip("\n").split("\n")]
+    return Table(str(path), {column: as_column(lines)}, notes=tuple(notes))
 
 
 def _numbers(path: Path) -> NDArray[Any] | None:

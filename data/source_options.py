@@ -40,14 +40,14 @@ class SourceOptions:
         tokenizer: file of a tokenizer, or name of a model on the Hugging Face hub. By default, each byte is a token.
         tokens: tokens of an example.
         stride: tokens between the beginnings of two windows of text, by default an eighth of `tokens`.
-        without: columns to leave out, or folders of images.
+        without: columns to leave out, or folders of images or texts.
         gaps: whether rows with missing numbers are skipped, or get the mean of the column.
         predict: whether the label is one of several classes or a quantity. By default, its values decide.
         decimal: decimal sign of the numbers in a table.
         dates: order of dates such as 05/01/2024.
         encoding: encoding of text files, such as cp1250.
         sheet: sheet of a spreadsheet.
-        classes_from: level of the folders that are the classes of images. 1 is the level directly below the source.
+        classes_from: level of the folders that are the classes. 1 is the level directly below the source.
         read_as: whether a text file is a table or prose. By default, its ending and content decide.
         label_marks: whether labels such as NA, - and ? are classes, or mean that a row has no label.
         split: whether a held-out share consists of whole users. By default, it does if the data allow it.
@@ -78,6 +78,12 @@ class SourceOptions:
     def day_first(self) -> bool | None:
         """Whether the day comes first in dates, if that is known."""
         return None if self.dates is None else self.dates == "day-first"
+
+    @property
+    def wants_windows(self) -> bool:
+        """Whether an option asks for windows of text, even if the texts have classes."""
+        is_text = self.read_as == "text" and self.classes_from is None
+        return is_text or self.speaker is not None or self.stride is not None
 
     @property
     def column_names(self) -> tuple[str, ...]:

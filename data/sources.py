@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -19,13 +20,13 @@ from fedbus.data.files import AS_UTF8, files_below, some_of
 from fedbus.data.folder_parts import read_folder
 from fedbus.data.hf_saved import image_sources, is_saved, read_saved
 from fedbus.data.image_files import open_upright
+from fedbus.data.json_parts import read_json_parts
 from fedbus.data.labelled_texts import texts_to_classify, usual_length
 from fedbus.data.mnist_files import is_mnist_images, read_mnist
 from fedbus.data.named_arrays import array_parts
 from fedbus.data.named_images import named_images
 from fedbus.data.part_names import WHOLE
 from fedbus.data.parts import Part, choose_parts, merge_parts
-from fedbus.data.prepare import ImageSource
 from fedbus.data.row_files import read_beside
 from fedbus.data.source_options import TEXT_OPTIONS, Note, SourceOptions
 from fedbus.data.splits import Splitter
@@ -60,8 +61,6 @@ from fedbus.data.texts import (
 SOURCES = "a folder of images, a table (CSV, Excel, JSON, NPZ …), a text file, or a folder of tables or texts"
 TOKENS = 64
 """Default length of a window of text, in tokens."""
-Content = list[ImageSource] | Table | Texts | LabelledTexts | Examples
-"""Images to prepare, a table whose rows are vectors, texts to continue or to classify, or images in arrays."""
 
 _TABLE_OPTIONS = ("label", "user", "column", "without", "standardise", "gaps", "predict", "decimal", "dates")
 _READING = ("encoding", "sheet", "label_marks")
@@ -98,7 +97,7 @@ def read_parts(
         return {WHOLE: read_mnist(source)}
     if is_batch(source):
         return read_cifar(source, options)
-    if options.label is None and (joined := read_beside(source, options)):
+    if options.label is None and not options.wants_windows and (joined := read_beside(source, options)):
         return joined
     if array_format(source):
         return array_parts(read_table(source), options)
@@ -107,7 +106,8 @@ def read_parts(
             f"{source} describes boxes in the format of {format_}, but {WHOLE_IMAGES}", hint=AS_CLASSES
         )
     if source.is_file() and is_read_as_table(source, options):
-        return {WHOLE: read_table(source, encoding=options.encoding, sheet=options.sheet)}
+        parts = read_json_parts(source, options, note)
+        return parts or {WHOLE: read_table(source, encoding=options.encoding, sheet=options.sheet)}
     if is_text(source):
         options.reject_except(TEXT_OPTIONS, "a text file")
         return {WHOLE: read_texts(source, speaker=options.speaker, encoding=options.encoding, note=note)}
@@ -130,7 +130,7 @@ def read_sources(
     has_schema: bool = False,
     own_parts: bool = True,
     note: Note,
-) -> list[Content]:
+) -> list[Part]:
     """Read a source and, if there is one, that of the held-out examples. Both are taken for the same purpose.
 
     Without `held_out`, a source that has its own parts for training and evaluation gives both. They are merged if
@@ -141,7 +141,7 @@ def read_sources(
 
     Raises the errors of `read_parts`, and QuestionError if it is unclear what a table is for.
     """
-    found: list[Content] = []
+    found: list[Part] = []
     use = TableUse("rows") if has_schema else None
     contents: list[Part]
     if held_out is None and own_parts and isinstance(source, Path):
@@ -200,6 +200,7 @@ def examples_of(
         )
     contents = [content] if other is None else [content, other]
     splitter = Splitter(share, seed, options.split, note)
+    known = like.manifest.classes if like is not None and like.manifest is not None else classes
     if isinstance(content, Table):
         schema = None if like is None else like.table
         if schema is None:
@@ -210,6 +211,11 @@ def examples_of(
             parts.append(vectors_like(other, parts[0].table, options, skip_unknown=schema is not None, note=note))
     elif isinstance(content, Mapping):
         parts = _continued([text for text in contents if isinstance(text, Mapping)], options, splitter)
+    elif isinstance(content, LabelledTexts) and known and tuple(known) == open_tokenizer(options.tokenizer).classes:
+        note("the classes of the texts are not used, because the model learns to continue texts")
+        parts = _continued(
+            [_unlabelled(text) for text in contents if isinstance(text, LabelledTexts)], options, splitter
+        )
     else:
         texts = [text for text in contents if isinstance(text, LabelledTexts)]
         parts = _classified(texts, options, note) or [part for part in contents if isinstance(part, Examples)]
@@ -235,6 +241,12 @@ def _continued(texts: Sequence[Texts], options: SourceOptions, splitter: Splitte
         parts = [{user: text for user, text in whole.items() if (user in held) == is_held} for is_held in (False, True)]
         texts = parts if held else hold_out_ends(whole, splitter.share)
     return [windows(text, tokenizer, tokens=tokens, stride=stride) for text in texts]
+
+
+def _unlabelled(texts: LabelledTexts) -> Texts:
+    """Return the texts by user, or else by the file that the name of their row mentions."""
+    files = [re.sub(r" ?\brow \d+$", "", row) for row in texts.rows]
+    return joined(texts.texts, [user or file for user, file in zip(texts.users, files, strict=True)])
 
 
 def _classified(sources: Sequence[LabelledTexts], options: SourceOptions, note: Note) -> list[Examples]:
@@ -280,7 +292,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     return replace(replace(examples, entries=entries).at(kept), skipped=examples.skipped)
 
 
-def _used(table: Table, use: TableUse, options: SourceOptions, folder: Path, note: Note, *, is_first: bool) -> Content:
+def _used(table: Table, use: TableUse, options: SourceOptions, folder: Path, note: Note, *, is_first: bool) -> Part:
     """Return what a table has for its use."""
     if use.kind == "rows":
         return replace(table, label=use.label)

@@ -37,7 +37,7 @@ from fedbus.data.tables.label import LabelMarks
 from fedbus.data.tables.notation import Decimal
 
 PICTURES = "pictures"
-_IMAGES, _TABLES, _TEXTS = "Folders of images", "Tables", "Texts"
+_IMAGES, _TABLES, _TEXTS = "Folders of images or texts", "Tables", "Texts"
 Out = Annotated[
     Path,
     typer.Option(
@@ -73,8 +73,8 @@ def prepare(
         Path,
         typer.Argument(
             help="Table (CSV, Excel, OpenDocument, JSON, Parquet), arrays (NPZ, MATLAB, HDF5, PyTorch, "
-            "pickle), text file, folder of these or of images, folder with the files of MNIST or CIFAR, ZIP file of "
-            "these, or folder written by save_to_disk of the library datasets."
+            "pickle), text file, folder of these or of images, folder with the files of MNIST or CIFAR, ZIP or tar "
+            "file of these, or folder written by save_to_disk of the library datasets."
         ),
     ],
     out: Out,
@@ -172,7 +172,9 @@ def prepare(
     ] = None,
     read_as: Annotated[
         ReadAs | None,
-        typer.Option(help="Whether a text file is a table or prose. Default: detected.", rich_help_panel=_TABLES),
+        typer.Option(
+            help="Whether text files are tables, or prose to continue. Default: detected.", rich_help_panel=_TABLES
+        ),
     ] = None,
     decimal: Annotated[
         Decimal | None,

@@ -39,6 +39,8 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.archives import content_of, is_archive, unpack
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, QuestionError
+from fedbus.data.json_parts import read_json_parts
+from fedbus.data.part_names import TRAIN
 from fedbus.data.source_options import SourceOptions
 from fedbus.data.tables.files import has_table, read_table
 
@@ -110,7 +112,8 @@ def prepare(request: Request, report: Callable[[Report], None]) -> None:
     notes += [f"{name} in the archive is a link, which was left out" for name in left_out]
     summary = summarise(request.name, users, held_out, notes)
     if users.manifest.table is None and source.is_file() and has_table(source):
-        names = read_table(source, encoding=options.encoding, sheet=options.sheet).columns
+        parts = read_json_parts(source, options, lambda sentence: None)
+        names = (parts.get(TRAIN) or read_table(source, encoding=options.encoding, sheet=options.sheet)).columns
         summary = summary.model_copy(update={"source_columns": tuple(names)[:SHOWN_COLUMNS]})
     if photos is not None:
         summary = summary.model_copy(update={"photos": photos})
