@@ -26,7 +26,7 @@ def read_json_parts(file: Path, options: SourceOptions, note: Note) -> dict[str,
 
     Lists such as ``oos_train`` and ``oos_test`` are added to their parts if their rows have the same form.
 
-    Raises TableError if a part is no table.
+    Raises TableError if a part is not a table.
     """
     try:
         if file.suffix.lower() != ".json" or not file.is_file() or file.stat().st_size > MAX_BYTES:

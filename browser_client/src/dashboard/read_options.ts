@@ -22,7 +22,7 @@ export const same = (names: readonly string[]): readonly (readonly [string, stri
 const NOT_WANTED = 'not wanted';
 const AUTOMATIC = ['', 'automatic'] as const;
 
-/** Levels of folders whose names can be the classes of images. */
+/** Levels of folders whose names can be the classes of images or texts. */
 const LEVELS = [
   ['1', 'the outer folders'],
   ['2', 'the folders in them'],
@@ -134,12 +134,15 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
 function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary): readonly OptionField[] {
   const columns = [AUTOMATIC, ...same(names)];
   if (names.length > 0) return ['label', 'text', 'user'].map((name) => fieldFor(name, columns));
+  const levels = fieldFor('classes_from', [AUTOMATIC, ...LEVELS]);
+  if (kind === 'texts' || kind === 'windows')
+    return [levels, fieldFor('read_as', [AUTOMATIC, ['text', 'texts to continue']])];
   if (kind !== 'images') return [];
   const choices = photos && [
     fieldFor('model', same(photos.models), { found: photos.model }),
     fieldFor('labeller', same(photos.labellers), { found: photos.labeller }),
   ];
-  return [...(choices ?? []), fieldFor('classes_from', [AUTOMATIC, ...LEVELS])];
+  return [...(choices ?? []), levels];
 }
 
 /** Return the options with the one that a question is about, and the choices that the question names. */

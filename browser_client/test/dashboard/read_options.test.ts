@@ -72,6 +72,7 @@ test('photos have a model and a labeller, and only photos do', () => {
   ]);
   expect(labeller).toMatchObject({ name: 'labeller', found: 'truth' });
   expect(fieldsFor({ ...images, photos: null }).map(({ name }) => name)).toEqual(['classes_from']);
+  expect(fieldsFor({ ...images, kind: 'texts' }).map(({ name }) => name)).toEqual(['classes_from', 'read_as']);
   // Without a summary, a model that cannot be loaded can still be replaced.
   expect(asking([], 'model', ['a/vit'])[0]).toMatchObject({ name: 'model', other: expect.any(String) });
 });
