@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from shlex import quote
@@ -23,6 +24,9 @@ from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.units import units_in
+
+_MANY_SKIPPED = 0.1
+"""Share of skipped rows above which a note becomes a warning, because the others may not be typical."""
 
 
 @dataclass(frozen=True)
@@ -108,7 +112,7 @@ def infer_rows(
             f"row for each of them, and leave the column out: --without {quote(counts)}"
         )
     fill = options.gaps == "fill"
-    rows = _read(table, selection.columns, contents, labels, skipped, fill=fill, known=True, note=note)
+    rows = _read(table, selection.columns, contents, labels, skipped, user, fill=fill, known=True, note=note)
     of_users = rows.usable[list(users(rows))]
     schema = TableSchema(
         columns=_filled(selection.columns, rows.values[of_users]) if fill else selection.columns,
@@ -160,7 +164,7 @@ def read_rows(
             )
             table, labels = table.at(known), [text for text in labels if text not in unknown]
     contents = Contents(table, notation)
-    return _read(table, schema.columns, contents, labels, skipped, fill=False, known=False, note=note)
+    return _read(table, schema.columns, contents, labels, skipped, schema.user, fill=False, known=False, note=note)
 
 
 def labels_of(
@@ -254,6 +258,7 @@ def _read(
     contents: Contents,
     labels: Sequence[str] | NDArray[np.float64],
     skipped: tuple[SkippedEntry, ...],
+    user: str | None,
     *,
     fill: bool,
     known: bool,
@@ -281,9 +286,24 @@ def _read(
             f"every row of {table.source} lacks a value; {table.row(first)}: {reasons[first]}",
             hint="add --gaps fill, or leave columns out: --without NAME, once for each",
         )
-    note(f"skipped {count_of(len(reasons), 'row')} with a gap; --gaps fill keeps them, with the mean of the column")
+    lost = f"skipped {count_of(len(reasons), 'row')} with a gap"
+    if len(reasons) > _MANY_SKIPPED * len(table):
+        lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{_greatest_loss(table, user, reasons)}"
+    note(f"{lost}; --gaps fill keeps them, with the mean of the column")
     entries = [SkippedEntry(source=table.row(row), reason=reason) for row, reason in reasons.items()]
     return TableRows(table, encoded.values, labels, np.flatnonzero(~incomplete), (*skipped, *entries))
+
+
+def _greatest_loss(table: Table, user: str | None, skipped: Iterable[int]) -> str:
+    """Name the user who loses the largest share of rows, as the end of a sentence. Return "" if there are no users."""
+    if user is None or user not in table.columns:
+        return ""
+    users = table.texts(user, "--user")
+    rows, lost = Counter(users), Counter(name for row in skipped if (name := users[row]) is not None)
+    if not lost:
+        return ""
+    most = max(lost, key=lambda name: (lost[name] / rows[name], lost[name]))
+    return f"; the user {quoted(most)} loses most, {lost[most]:,} of {rows[most]:,}"
 
 
 def _filled(columns: Sequence[Column], values: NDArray[np.float32]) -> tuple[Column, ...]:

@@ -23,6 +23,8 @@ PEEKED = 1_000
 """Distinct cells that show whether a column has numbers, dates, or yes and no at all."""
 MOST = 0.8
 """Smallest share of readable cells in a column of numbers or dates. The others are mistakes, or marks as in `<0.1`."""
+_MISTAKES = 10
+"""Most distinct words that are mistakes in a column with fewer numbers than that. More are ids, such as `PC 17599`."""
 
 
 @dataclass(frozen=True)
@@ -133,8 +135,9 @@ def content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
     for kind in _AMOUNTS:
         if 2 * read_as(kind, peeked, notation, unit="").filled > len(peeked.values):
             content = read_as(kind, amounts, notation, unit="")
-            # Where many cells are words, a column has categories if they recur, and mistakes if not.
-            if content.filled >= MOST * words.filled or 2 * words.distinct > words.filled:
+            # Where many cells are words, a column has categories if they recur, and mistakes if only a few differ.
+            has_ids = kind == "number" and sum(str(value)[:1].isalpha() for value in peeked.values) > _MISTAKES
+            if content.filled >= MOST * words.filled or (2 * words.distinct > words.filled and not has_ids):
                 return content
     return words
 

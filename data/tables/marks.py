@@ -44,8 +44,10 @@ def plain(text: str) -> str:
 
 
 def plain_label(label: str) -> str:
-    """Return a label as `plain` does, and a whole number without `.0`."""
+    """Return a label as `plain` does, and a whole number without `.0` or an exponent as in `1.000e+00`."""
     text = plain(label)
+    if re.fullmatch(r"-?\d\.\d+[eE]\+0\d", text) and float(text).is_integer():
+        return str(int(float(text)))
     return re.sub(r"\.0+$", "", text) if re.fullmatch(r"-?\d+\.0+", text) else text
 
 

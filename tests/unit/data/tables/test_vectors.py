@@ -135,7 +135,8 @@ def test_rows_with_a_gap_are_skipped_and_listed_or_filled(tmp_path: Path) -> Non
         ("row 3", "no value in column height"),
         ("row 4", "no value in column age"),
     ]
-    assert "skipped 2 rows with a gap; --gaps fill keeps them, with the mean of the column" in found.notes
+    lost = "warning: skipped 2 rows with a gap, 50% of all; --gaps fill keeps them, with the mean of the column"
+    assert lost in found.notes
     filled = prepared(table, tmp_path, gaps="fill")
     assert filled.users.values.tolist() == [[30, 1.5], [40, 1.75], [50, 2]]
     assert filled.users.table is not None
@@ -272,3 +273,28 @@ def test_many_notes_of_one_kind_become_one(tmp_path: Path) -> None:
     assert [note for note in found.notes if "outside" in note] == [
         "4 columns have values outside the range in the schema; for example, a: 1 value outside 1 to 2"
     ]
+
+
+@pytest.mark.parametrize(
+    ("complete", "start"),
+    [
+        (24, "skipped 3 rows with a gap; --gaps fill"),
+        (23, "warning: skipped 3 rows with a gap, 10% of all; the user 'Ulm' loses most, 1 of 1; --gaps fill"),
+    ],
+)
+def test_losing_over_a_tenth_of_the_rows_is_a_warning(complete: int, start: str, tmp_path: Path) -> None:
+    rows = "".join(f"{at * at},Bern,{at % 2}\n" for at in range(complete + 3))
+    found = prepared(f"size,town,label\n{rows},Bern,0\n,Bern,1\n,Ulm,0\n", tmp_path, user="town")
+    assert any(note.startswith(start) for note in found.notes)
+
+
+def test_numbers_among_many_different_words_are_left_out_as_ids(tmp_path: Path) -> None:
+    rows = "".join(f"{'' if at % 4 else 'PC '}{17_000 + at * at},{at % 7},{at % 2}\n" for at in range(48))
+    found = prepared(f"ticket,age,label\n{rows}", tmp_path)
+    assert (found.users.columns, len(found.users)) == (("age",), 48)
+
+
+def test_whole_labels_lose_their_exponent(tmp_path: Path) -> None:
+    labels = ["1.0000000e+00", "-1.0000000e+00", "1.2000000e+01", "2.5000000e+00"]
+    table = "size,label\n" + "".join(f"{at},{label}\n" for at, label in enumerate(labels))
+    assert prepared(table, tmp_path).labels == ["1", "-1", "12", "2.5000000e+00"]
