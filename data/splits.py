@@ -63,7 +63,10 @@ class Splitter:
         if held := self.held_out_users(counts_of(owners, labels) if owners else {}):
             return [at for at in order if owners[at] not in held], [at for at in order if owners[at] in held]
         drawn = min(max(round(len(order) * self.share), 1), len(order) - 1)
-        return order[drawn:], order[:drawn]
+        training, held_out = order[drawn:], order[:drawn]
+        _complete(training, held_out, labels)
+        _complete(held_out, training, labels)
+        return training, held_out
 
     def held_out_users(self, counts: Mapping[Owner, Counts]) -> set[Owner]:
         """Return the users to hold out. Return an empty set if the examples of each user are to be split instead.
@@ -160,6 +163,28 @@ def folds_of(counts: Mapping[Owner, Counts], folds: int, seed: int) -> list[set[
         sizes[fold] += own.sum()
         groups[fold].add(owner)
     return groups
+
+
+def _complete(part: list[int], other: list[int], labels: Sequence[str | None]) -> None:
+    """Swap examples with the other part, so that `part` has one of each class that it lacks by chance.
+
+    A class stays missing if its share of the part is less than half an example. Many rare classes would otherwise
+    displace the frequent ones.
+    """
+    totals, share = Counter(labels), len(part) / len(labels)
+    places: defaultdict[str | None, list[int]] = defaultdict(list)
+    for place, at in enumerate(part):
+        places[labels[at]].append(place)
+    for place, at in enumerate(other):
+        label = labels[at]
+        if label is None or label in places or totals[label] <= BY_CHANCE or totals[label] * share < 0.5:
+            continue
+        spare = [name for name in places if len(places[name]) > 1]
+        if not spare:
+            return
+        freed = places[max(spare, key=lambda name: len(places[name]) - totals[name] * share)].pop()
+        part[freed], other[place] = at, part[freed]
+        places[label].append(freed)
 
 
 def _choose(counts: Mapping[Owner, Counts], share: float, seed: int) -> set[Owner]:

@@ -180,3 +180,16 @@ def test_a_separate_source_with_the_same_users_is_reported(tmp_path):
 def test_a_column_of_persons_is_pointed_out(tmp_path):
     source, _ = rows(tmp_path)
     assert "to hold out whole persons, add --user patient" in repr(fedbus.prepare(source, tmp_path / "o", label="ill"))
+
+
+@pytest.mark.parametrize("share", [0.2, 0.8])
+def test_both_parts_have_every_class_with_several_examples(share):
+    training, held_out, _ = split([(None, f"s{number}", 10) for number in range(40)], share)
+    assert (len(held_out), len(set(held_out)), len(set(training))) == (400 * share, 40, 40)
+
+
+@pytest.mark.parametrize("counts", [(50, 50), (97, 1, 2), (91, 3, 3, 3)])
+def test_a_split_stays_random_if_it_lacks_no_class_or_only_rare_ones(counts):
+    labels = [str(label) for label, count in enumerate(counts) for _ in range(count)]
+    order = np.random.default_rng(0).permutation(100).tolist()
+    assert Splitter(0.1).indices([None] * 100, labels) == (order[10:], order[:10])
