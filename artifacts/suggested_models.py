@@ -17,10 +17,15 @@ from fedbus.artifacts.quantities import quantity_of
 from fedbus.artifacts.user_model import Model, with_labels
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.image_sides import sides
+from fedbus.data.tables.infer import width_of
+from fedbus.data.tables.schema import CategoryColumn
 from fedbus.data.texts import BYTES
 
 HIDDEN = 128
 """Width of the hidden layer of a model of vectors."""
+MANY_NUMBERS = 100
+"""Numbers in a vector above which the learning rate is lower. AdamW moves each weight by about the rate in its first
+steps. For correlated numbers, such as those of a time series, these moves add up, and the loss diverges."""
 BUCKETS = 8192
 """Number of different hashes of token sequences. Half as many are hardly worse, twice as many not better."""
 
@@ -131,13 +136,20 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> SuggestedModel:
             model = SuggestedModel(
                 Perceptron(values, 1 if quantity else len(dataset.classes)),
                 Vectors(values),
-                options=BuildOptions("full", "adamw", learning_rate=0.05, seed=seed),
+                options=BuildOptions("full", "adamw", learning_rate=_rate_for_vectors(dataset), seed=seed),
                 reason="one hidden layer learns most tables as well in ten rounds as on a single computer",
             )
     named = replace(model, name=dataset.name[:100])
     labelled = with_labels(named, dataset.classes, quantity)
     assert isinstance(labelled, SuggestedModel)
     return labelled
+
+
+def _rate_for_vectors(dataset: DatasetManifest) -> float:
+    """Return the learning rate of a perceptron. Categories do not count as numbers, because most of them are 0."""
+    columns = dataset.table.columns if dataset.table else ()
+    numbers = (dataset.values or 0) - width_of([column for column in columns if isinstance(column, CategoryColumn)])
+    return 0.05 if numbers <= MANY_NUMBERS else 0.005
 
 
 def _text_model(dataset: DatasetManifest, tokens: int, seed: int) -> SuggestedModel:

@@ -10,11 +10,11 @@ from fedbus.artifacts.declared_inputs import Images, Vectors
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_input import form_of
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
-from fedbus.artifacts.suggested_models import suggest_model
+from fedbus.artifacts.suggested_models import _rate_for_vectors, suggest_model
 from fedbus.artifacts.user_model import Model, with_labels
 from fedbus.data.dataset import DatasetManifest, ImageEntry
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.tables.schema import NumberColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.schema import CategoryColumn, NumberColumn, QuantityLabel, TableSchema
 
 LEVELS = (10.0, 20.0, 40.0)
 PRICES = TableSchema(
@@ -64,6 +64,16 @@ def test_a_suggested_classifier_of_texts_ignores_the_padding() -> None:
     short, long = torch.tensor([[1, 2, 3, 4, 256, 256]]), torch.tensor([[1, 2, 3, 4]])
     assert torch.allclose(model(short), model(long))
     assert not torch.allclose(model(short), model(torch.tensor([[1, 2, 3, 5, 256, 256]])))
+
+
+def test_many_numbers_get_a_lower_learning_rate_but_many_categories_do_not() -> None:
+    towns = tuple(CategoryColumn(name=name, categories=tuple("abcdefghi")) for name in "abcdefghijk")
+    words = dataset(values=110).model_copy(update={"table": PRICES.model_copy(update={"columns": towns})})
+    assert [_rate_for_vectors(data) for data in (dataset(values=100), dataset(values=101), words)] == [
+        0.05,
+        0.005,
+        0.05,
+    ]
 
 
 def test_no_language_model_is_suggested() -> None:
