@@ -30,11 +30,14 @@ from fedbus.data.files import some_of
 from fedbus.data.image_format import Resizing
 from fedbus.data.image_processors import FILE_NAME
 from fedbus.data.image_sides import as_size, sides
+from fedbus.data.texts import TOKENIZER_NAME
+from fedbus.data.vocabulary_files import VOCABULARIES, converted_tokenizer
 
 CHECKPOINT = re.compile(r"checkpoint-(\d+)")
 """Name of a folder that a Trainer of transformers writes, with the number of its step."""
 _CLASS_NAMES = ("id2label", "label2id", "label_names")
 """Entries of a configuration with the class names. Models of timm have a list."""
+_LINEAR = (torch.nn.Linear, torch.nn.Conv2d)
 _CARD_LICENCE = re.compile(r"\A---\s*\n(?:.*\n)*?license:\s*(\S+)", re.MULTILINE)
 
 
@@ -114,8 +117,7 @@ class BaseModel:
 
         Raises ClassNamesError when a name is too long.
         """
-        labels = self.model.config.id2label
-        return bounded(make_unique(str(labels[index]) for index in range(len(labels))))
+        return bounded(classes_of(self.model.config))
 
 
 def saved_names(model: PreTrainedModel) -> dict[str, str]:
@@ -139,8 +141,9 @@ def load_base(
 ) -> BaseModel:
     """Load a model from a local folder (as `save_pretrained` writes it) or by its name on the Hugging Face hub.
 
-    `classes` replaces the classification head by a new one for these classes, with random weights from `seed`. `stage`
-    is called with a short text, and every few seconds during a download, to show progress.
+    `classes` replaces the classification head by a new one for these classes, with random weights from `seed`. A model
+    that has exactly these classes, in any order, keeps its head. `stage` is called with a short text, and every few
+    seconds during a download, to show progress.
 
     Raises:
         ExportError: the model does not exist, is not an image classifier or lacks weights, its image processor settings
@@ -183,7 +186,12 @@ def load_base(
         resizing=steps.resizing,
         swaps_channels=steps.swaps_channels,
     )
-    return base if classes is None else replace_head(base, classes, seed=seed)
+    if classes is None:
+        return base
+    if missing_head or not has_classes(model.config, classes):
+        return replace_head(base, classes, seed=seed)
+    sort_head(model, classes)
+    return base
 
 
 def _swap_channels(model: PreTrainedModel) -> None:
@@ -218,6 +226,32 @@ def _check_size(model: PreTrainedModel, channels: int, size: tuple[int, int], so
             f"but the model takes {expected[0]} x {expected[1]}",
             hint=f"correct the size in {FILE_NAME}, or image_size in config.json",
         ) from error
+
+
+def has_classes(config: Any, classes: Sequence[str]) -> bool:
+    """Return whether a Hugging Face configuration has exactly these classes, in any order."""
+    return sorted(classes_of(config)) == sorted(make_unique(classes))
+
+
+def classes_of(config: Any) -> tuple[str, ...]:
+    """Return the class names of a Hugging Face configuration in the order of the logits, made unique."""
+    return make_unique(str(config.id2label[index]) for index in sorted(config.id2label))
+
+
+def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
+    """Put the outputs of a model that has exactly these classes into their order."""
+    own = {name: index for index, name in enumerate(classes_of(model.config))}
+    classes = make_unique(classes)
+    order = [own[name] for name in classes]
+    layers = dict.fromkeys(model.get_submodule(name.rpartition(".")[0]) for name in head_parameters(model))
+    outputs = [layer for layer in layers if isinstance(layer, _LINEAR) and len(layer.weight) == len(order)]
+    for layer in outputs:
+        # A distilled model has two output layers. A square layer before the last one is a hidden layer.
+        if layer is outputs[-1] or layer.weight.shape[1] != len(order):
+            for values in layer.parameters():
+                values.data = values.data[order]
+    model.config.id2label = dict(enumerate(classes))
+    model.config.label2id = {name: index for index, name in enumerate(classes)}
 
 
 def replace_head(base: BaseModel, classes: Sequence[str], *, seed: int) -> BaseModel:
@@ -283,6 +317,17 @@ def optional_file(source: str, name: str) -> Path | None:
         _raise_exceptions_for_connection_errors=False,
     )
     return Path(path) if path else None
+
+
+def tokenizer_file(source: str) -> Path | None:
+    """Return the `tokenizer.json` of a model, converted from its vocabulary if necessary, or None if it has neither."""
+    if file := optional_file(source, TOKENIZER_NAME):
+        return file
+    for name in VOCABULARIES:
+        if file := optional_file(source, name):
+            with loading(source):
+                return converted_tokenizer(str(file.parent) if Path(source).is_dir() else source)
+    return None
 
 
 def card_licence(source: str) -> str:

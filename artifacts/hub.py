@@ -8,6 +8,7 @@ from __future__ import annotations
 import fnmatch
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -67,7 +68,9 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
         # transformers wraps the models of this library, but does not install it.
         if find_spec(_TIMM) is not None or _TIMM not in str(error):
             raise ExportError(f"cannot load {source!r}: {_one_line(error)}", hint=_HINT) from error
-        raise ExportError(f"{source!r} needs the package {_TIMM}", hint=f"pip install {_TIMM}") from None
+        # timm needs torchvision, whose newest version would replace the installed torch.
+        hint = f"pip install {_TIMM} torch=={version('torch')}"
+        raise ExportError(f"{source!r} needs the package {_TIMM}", hint=hint) from None
     except Exception as error:
         # The libraries raise many unrelated exception types for damaged weights and configurations.
         raise ExportError(f"cannot load {source!r}: {_one_line(error)}", hint=_HINT) from error

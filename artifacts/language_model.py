@@ -9,13 +9,13 @@ from transformers import AutoConfig, AutoModelForCausalLM
 from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING
 from transformers.utils.logging import disable_progress_bar
 
-from fedbus.artifacts.base_model import card_licence, optional_file
+from fedbus.artifacts.base_model import card_licence, tokenizer_file
 from fedbus.artifacts.declared_inputs import Text
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.hub import loading
 from fedbus.artifacts.user_model import Model
 from fedbus.data.files import some_of
-from fedbus.data.texts import BYTES, TOKENIZER_NAME, open_tokenizer
+from fedbus.data.texts import BYTES, open_tokenizer
 
 MAX_CLASSES = 10_000
 """Largest vocabulary, in tokens. At every position of a text, a model returns one value per token of the vocabulary.
@@ -36,7 +36,7 @@ def load_language_model(source: str, *, tokens: int, licence: str | None = None)
     """Load a language model from a local folder (as `save_pretrained` writes it) or by its name on the hub.
 
     `tokens` is the number of tokens in an example, which is a window of a text. Class names are the tokens in the
-    model's `tokenizer.json`. Without that file, they are bytes for a vocabulary of 256, and numbers for any other.
+    model's tokenizer. Without one, they are bytes for a vocabulary of 256, and numbers for any other.
 
     Raises:
         ExportError: the model does not exist or lacks weights, its vocabulary exceeds MAX_CLASSES or is smaller than
@@ -54,11 +54,12 @@ def load_language_model(source: str, *, tokens: int, licence: str | None = None)
     if config.vocab_size > MAX_CLASSES:
         raise ExportError(
             f"{source!r} has a vocabulary of {config.vocab_size:,} tokens; the limit is {MAX_CLASSES:,}",
-            hint="use a model with a smaller vocabulary",
+            hint="use a model with a smaller vocabulary, such as one of bytes: save GPT2LMHeadModel(GPT2Config("
+            "vocab_size=256, n_embd=64, n_layer=2, n_head=2)) with save_pretrained, and train it with --train full",
         )
     if tokens > (longest := getattr(config, "max_position_embeddings", tokens)):
         raise ExportError(f"windows of {tokens} tokens exceed the {longest} tokens that {source!r} supports")
-    file = optional_file(source, TOKENIZER_NAME)
+    file = tokenizer_file(source)
     return Model(
         module=model.eval(),
         input=Text(tokens, tokenizer=file),

@@ -15,7 +15,7 @@ import torch
 import transformers
 from transformers.utils.logging import disable_progress_bar
 
-from fedbus.artifacts.base_model import CHECKPOINT, json_file, optional_file
+from fedbus.artifacts.base_model import CHECKPOINT, json_file, optional_file, tokenizer_file
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.hub import check_exists, loading
 from fedbus.artifacts.pretrained import ADAPTER_CONFIG, CARD, CONFIG, PROCESSOR
@@ -116,9 +116,11 @@ def _merged(source: str, cache: Path, report: Callable[[str], None]) -> Path:
     with tempfile.TemporaryDirectory(dir=cache) as temporary:
         written = Path(temporary) / "model"
         model.save_pretrained(written)
-        for name, places in ((PROCESSOR, (source, base)), (TOKENIZER_NAME, (source, base)), (CARD, (base,))):
+        for name, places in ((PROCESSOR, (source, base)), (CARD, (base,))):
             if file := next(filter(None, (optional_file(place, name) for place in places)), None):
                 shutil.copyfile(file, written / name)
+        if file := tokenizer_file(source) or tokenizer_file(base):
+            shutil.copyfile(file, written / TOKENIZER_NAME)
         # The folder stays, because adapters that are trained on this model name it as their base.
         digest = hashlib.sha256("".join(map(sha256_of, sorted(written.iterdir()))).encode()).hexdigest()
         folder = cache / "merged" / digest[:12] / Path(source).resolve().name

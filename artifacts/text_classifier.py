@@ -17,7 +17,7 @@ from transformers.models.auto.modeling_auto import (
 )
 from transformers.utils.logging import disable_progress_bar
 
-from fedbus.artifacts.base_model import card_licence, optional_file, saved_names
+from fedbus.artifacts.base_model import card_licence, classes_of, has_classes, saved_names, sort_head, tokenizer_file
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.hub import loading
 from fedbus.artifacts.mean_pooling import MaskedClassifier, MeanPoolingClassifier
@@ -84,8 +84,8 @@ def load_text_classifier(
 ) -> TextClassifier:
     """Load a text classifier from a local folder (as `save_pretrained` writes it) or by its name on the hub.
 
-    A classifier keeps its own head if `classes` is None or has exactly its classes. Any other model gets a new head for
-    `classes`: see `MeanPoolingClassifier`.
+    A classifier keeps its own head if `classes` is None or has exactly its classes, in any order. Any other model gets
+    a new head for `classes`: see `MeanPoolingClassifier`.
 
     Args:
         source: the folder or the name.
@@ -107,10 +107,10 @@ def load_text_classifier(
             f"{source!r} has an encoder and a decoder, which is not supported",
             hint="use an encoder, such as sentence-transformers/all-MiniLM-L6-v2",
         )
-    own = tuple(str(config.id2label[index]) for index in sorted(config.id2label)) if _has_head(config) else None
+    own = classes_of(config) if _has_head(config) else None
     if classes is None and own is None:
         raise ExportError(f"{source!r} has no classification head", hint="name the classes with --labels FILE")
-    file = optional_file(source, TOKENIZER_NAME)
+    file = tokenizer_file(source)
     tokenizer = open_tokenizer(file)
     _check_vocabulary(source, config.vocab_size, tokenizer, is_file=file is not None)
     names = tuple(make_unique(classes or own or ()))
@@ -118,8 +118,9 @@ def load_text_classifier(
     if tokens is not None and tokens > longest:
         raise ExportError(f"texts of {tokens} tokens exceed the {longest} tokens that {source!r} supports")
     padding = getattr(config, "pad_token_id", None) or 0
-    if names == own:
+    if own and has_classes(config, names):
         model = _load(AutoModelForSequenceClassification, source)
+        sort_head(model, names)
         module: torch.nn.Module = MaskedClassifier(model, padding)
     else:
         model = _load(AutoModel, source)

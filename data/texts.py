@@ -21,6 +21,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.files import AS_UTF8, files_below, printable
 from fedbus.data.source_options import Note
 from fedbus.data.tables.marks import count_of
+from fedbus.data.vocabulary_files import VOCABULARIES, converted_tokenizer, download_tokenizer
 
 Texts = Mapping[str, str]
 """Text by user. Text without a known user has the key ""."""
@@ -82,9 +83,12 @@ def open_tokenizer(source: Path | None = None) -> Tokenizer:
     is_on_hub = _HUB_NAME.fullmatch(source.as_posix()) and not source.exists() and source.suffix != ".json"
     try:
         if is_on_hub:
-            loaded = tokenizers.Tokenizer.from_pretrained(source.as_posix())
-        else:
-            loaded = tokenizers.Tokenizer.from_str(read_text(file))
+            file = download_tokenizer(source.as_posix())
+        elif not file.exists() and any((source / name).is_file() for name in VOCABULARIES):
+            file = converted_tokenizer(str(source))
+        loaded = tokenizers.Tokenizer.from_str(read_text(file))
+    except SourceMissingError:
+        raise
     except Exception as error:
         # The library raises plain `Exception` for malformed files.
         raise TextError(

@@ -101,8 +101,8 @@ def build(
         Path | None,
         typer.Option(
             "--labels",
-            help="File with class names, or dataset folder. A Hugging Face classifier gets a new head for these "
-            "classes, a fedbus.Model only their names. Language models ignore them. Default: those of --data.",
+            help="File with class names, or dataset folder. A Hugging Face classifier with other classes gets a "
+            "new head, a fedbus.Model only the names. Language models ignore them. Default: those of --data.",
             exists=True,
         ),
     ] = None,

@@ -140,3 +140,16 @@ def test_the_demo_is_evaluated_on_other_images_than_those_to_train_and_to_choose
 def test_the_shipped_artifacts_stay_under_five_megabytes() -> None:
     assert sum(path.stat().st_size for path in DEFAULT_DIRECTORY.rglob("*") if path.is_file()) < 5_000_000
     assert ViTConfig.from_pretrained(DEFAULT_DIRECTORY / "base").num_hidden_layers == 4
+
+
+def test_an_image_classifier_keeps_its_head_only_for_its_own_classes(tmp_path: Path) -> None:
+    tiny = BaseModel(tiny_model(num_hidden_layers=1), "tiny", (0.5,) * 3, (0.5,) * 3)
+    trained = replace_head(tiny, ["dog", "owl", "cat"], seed=1).model
+    trained.classifier.bias.data += trained.classifier.weight.data[:, 0]
+    trained.save_pretrained(tmp_path)
+    for classes, order in ((("dog", "owl", "cat"), [0, 1, 2]), (("cat", "dog", "owl"), [2, 0, 1])):
+        base = load_base(str(tmp_path), classes=classes)
+        assert (base.classes, base.origin.get("fresh_head")) == (classes, None)
+        assert base.model.classifier.weight.equal(trained.classifier.weight[order])
+        assert base.model.classifier.bias.equal(trained.classifier.bias[order])
+    assert load_base(str(tmp_path), classes=("cat", "dog", "fox")).origin["fresh_head"]

@@ -28,7 +28,7 @@ from fedbus.artifacts.torch_models import TrainableModel
 from fedbus.artifacts.usage import usage
 from fedbus.artifacts.user_model import Model
 from fedbus.artifacts.weights import read_weights, whole_model
-from fedbus.data.texts import TOKENIZER_NAME
+from fedbus.data.texts import TOKENIZER_NAME, open_tokenizer
 
 WORDS = ("[PAD]", "[UNK]", "[CLS]", "[SEP]", "You", "have", "won", "Shall", "we", "meet", "a", "prize")
 SIZES = {"vocab_size": len(WORDS), "max_position_embeddings": 24}
@@ -127,7 +127,7 @@ def test_a_classifier_keeps_its_head_unless_there_are_other_classes(
         manifest, tmp_path / "artifacts", tmp_path / "model", monkeypatch
     )
     assert re.findall("ham|spam", with_onnxruntime) == re.findall("ham|spam", with_transformers)
-    assert "centre" in load_text_classifier(str(classifier), classes=("spam", "ham")).module.state_dict()
+    assert "centre" in load_text_classifier(str(classifier), classes=("spam", "other")).module.state_dict()
 
 
 def test_a_torch_module_can_classify_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -159,3 +159,17 @@ def test_the_backbone_also_passes_on_the_token_ids_if_a_layer_is_trained(encoder
     assert parts.features.shape == (2, 7, 16 + 1)
     with torch.no_grad():
         torch.testing.assert_close(parts.trained(parts.features), trainable(texts))
+
+
+def test_a_classifier_keeps_its_head_for_its_classes_in_another_order(classifier: Path) -> None:
+    own, turned = (load_text_classifier(str(classifier), classes=names) for names in (None, ("spam", "ham")))
+    ids = torch.tensor([[2, 4, 5, 3]])
+    assert turned.spec.classes == ("spam", "ham")
+    assert torch.allclose(turned.module(ids), own.module(ids).flip(1))
+
+
+def test_a_tokenizer_is_converted_from_a_vocabulary(encoder: Path, tmp_path: Path) -> None:
+    BertModel.from_pretrained(encoder).save_pretrained(tmp_path)
+    (tmp_path / "vocab.txt").write_text("[PAD]\n[UNK]\n[CLS]\n[SEP]\n[MASK]\nwon\nyou\n")
+    for source in (load_text_classifier(str(tmp_path), classes=("a", "b")).tokenizer, tmp_path):
+        assert open_tokenizer(source).encode_texts(["You won"], 4).tolist() == [[2, 6, 5, 3]]
