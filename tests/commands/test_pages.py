@@ -56,6 +56,8 @@ NOT_RUN = [
 def reader(folder: Path) -> Any:
     """Return a reader in ``folder`` on a machine without extras, where the system chooses ports."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("FEDBUS_", "NATS_", "OPENAI_"))}
+    # Pages download models, which needs the machine's certificates instead of the single one of conftest.py.
+    kept.pop("SSL_CERT_FILE", None)
     machine = {
         "PYTHONPATH": str(ROOT),
         "PYTHONUNBUFFERED": "1",
