@@ -61,19 +61,21 @@ class Layout:
     note: str = ""
 
 
-def find_layout(images: Mapping[Folders, int], *, classes_from: int | None = None) -> Layout:
+def find_layout(images: Mapping[Folders, int], *, classes_from: int | str | None = None) -> Layout:
     """Return the classes and users of folders. `images` has the number of images that each folder contains directly.
 
     The classes are the folders that name what an image shows. These are neither classes nor users: a folder around all
     others, parts such as ``train`` and ``test``, folders such as ``images``, and subfolders such as ``edited`` of a
-    class that also has images itself. With `classes_from`, the classes are the folders on this level.
+    class that also has images itself. With `classes_from`, the classes are the folders on this level. Several
+    levels, such as "1+2", give classes such as Greek/character01.
 
     Raises QuestionError if several levels can be the classes, and PreparationError if no folder is on `classes_from`.
     """
     deepest = max(map(len, images), default=0)
-    if classes_from is not None and not 1 <= classes_from <= deepest:
+    classes = _numbers(classes_from)
+    if missing := [number for number in classes if not 1 <= number <= deepest]:
         raise PreparationError(
-            f"no folder is on level {classes_from}; the deepest ones are on level {deepest}",
+            f"no folder is on level {missing[0]}; the deepest ones are on level {deepest}",
             hint="--classes-from 1 uses the folders directly below the source as classes",
         )
     # Without this folder, the images of COVID/images/ are directly in the class.
@@ -84,25 +86,26 @@ def find_layout(images: Mapping[Folders, int], *, classes_from: int | None = Non
         counts[path] += images[folder]
     levels = _levels(counts)
     if classes_from is None:
-        classes, users = _choose(levels, counts)
+        chosen, users = _choose(levels, counts)
+        classes = [] if chosen is None else [chosen]
     else:
-        classes, paths = classes_from, {folder: folder for folder in images}
-        others = [level for level in levels if level.number != classes and not level.has_versions]
+        paths = {folder: folder for folder in images}
+        others = [level for level in levels if level.number not in classes and not level.has_versions]
         users = max(others, key=lambda level: level.likeness_to_users, default=None)
 
-    def name(path: Folders, level: int | None) -> str | None:
-        return None if level is None or len(path) < level else path[level - 1]
+    def name(path: Folders, numbers: Sequence[int]) -> str | None:
+        return "/".join(path[number - 1] for number in numbers) if numbers and len(path) >= numbers[-1] else None
 
-    user_level = None if users is None else users.number
+    user_level = [] if users is None else [users.number]
     roles = {folder: Roles(name(path, classes), name(path, user_level)) for folder, path in paths.items()}
-    return Layout(roles, _describe(levels, classes, users))
+    return Layout(roles, _describe(levels, classes, users, counts))
 
 
-def find_parts(folders: Collection[Folders], *, classes_from: int | None = None) -> dict[Folders, str]:
+def find_parts(folders: Collection[Folders], *, classes_from: int | str | None = None) -> dict[Folders, str]:
     """Return the part of each folder that is in one, such as ``train`` or ``test``. They are not on `classes_from`."""
     for level in range(max(map(len, folders), default=0)):
         parts = _parts({folder[level] for folder in folders if len(folder) > level})
-        if parts and level + 1 != classes_from:
+        if parts and level + 1 not in _numbers(classes_from):
             return {folder: parts[folder[level]] for folder in folders if folder[level:] and folder[level] in parts}
     return {}
 
@@ -139,6 +142,15 @@ class _Level:
 
     def __str__(self) -> str:
         return f"level {self.number} ({some_of(self.names, 3)})"
+
+
+def _numbers(classes_from: int | str | None) -> list[int]:
+    """Return the levels of a value such as 2 or "1+2", from the top. Raise PreparationError for other values."""
+    if classes_from is None:
+        return []
+    if not re.fullmatch(r"\d{1,9}(?:\+\d{1,9})*", str(classes_from)):
+        raise PreparationError(f"--classes-from {classes_from!r} is not a level", hint="use one such as 2, or 1+2")
+    return sorted({*map(int, str(classes_from).split("+"))})
 
 
 def _choose(levels: Sequence[_Level], counts: Mapping[Folders, int]) -> tuple[int | None, _Level | None]:
@@ -217,13 +229,27 @@ def _levels(counts: Mapping[Folders, int]) -> list[_Level]:
     return levels
 
 
-def _describe(levels: Sequence[_Level], classes: int | None, users: _Level | None) -> str:
+def _describe(
+    levels: Sequence[_Level], classes: Sequence[int], users: _Level | None, folders: Collection[Folders]
+) -> str:
     """Return a note about the chosen levels, or an empty text if there was no choice."""
-    chosen = [f"the classes are the folders on {level}" for level in levels if level.number == classes]
+    named = " joined with ".join(str(level) for level in levels if level.number in classes)
+    chosen = [f"the classes are the folders on {named}"] if named else []
     if users is not None:
         chosen.append(f"the users are the {len(users.names)} folders on {users}")
     if len(levels) < 2 and users is None:
         return ""
+    if classes:
+        apart = sorted({*classes, *(level.number for level in levels if level.number < classes[-1])})
+        inside = [folder for folder in folders if len(folder) >= classes[-1]]
+        merged, separate = (
+            len({tuple(folder[number - 1] for number in numbers) for folder in inside}) for numbers in (classes, apart)
+        )
+        if merged < separate:
+            chosen.append(
+                "folders of the same name in different folders are one class; "
+                f"--classes-from {'+'.join(map(str, apart))} makes {separate} classes of these {merged}"
+            )
     return f"{'; '.join(chosen)}; --classes-from LEVEL chooses another level for the classes"
 
 

@@ -127,7 +127,7 @@ def folder_sources(
     folder: Path,
     *,
     leave_out: Path | None = None,
-    classes_from: int | None = None,
+    classes_from: int | str | None = None,
     without: Collection[str] = (),
     note: Callable[[str], object] = lambda text: None,
 ) -> list[ImageSource]:
@@ -215,7 +215,7 @@ def _open_file(path: Path, problem: str) -> Iterator[Path | IO[bytes]]:
 
 
 def folder_roles(
-    files: Sequence[Path], classes_from: int | None, note: Callable[[str], object]
+    files: Sequence[Path], classes_from: int | str | None, note: Callable[[str], object]
 ) -> Mapping[Folders, Roles]:
     """Return the classes and users of all folders that contain files."""
     suffixes = image_suffixes()

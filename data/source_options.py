@@ -48,6 +48,7 @@ class SourceOptions:
         encoding: encoding of text files, such as cp1250.
         sheet: sheet of a spreadsheet.
         classes_from: level of the folders that are the classes. 1 is the level directly below the source.
+            "1+2" joins the names on two levels.
         read_as: whether a text file is a table or prose. By default, its ending and content decide.
         label_marks: whether labels such as NA, - and ? are classes, or mean that a row has no label.
         split: whether a held-out share consists of whole users. By default, it does if the data allow it.
@@ -69,7 +70,7 @@ class SourceOptions:
     dates: Dates | None = None
     encoding: str | None = None
     sheet: str | None = None
-    classes_from: int | None = None
+    classes_from: int | str | None = None
     read_as: ReadAs | None = None
     label_marks: LabelMarks | None = None
     split: Split | None = None

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -18,7 +19,7 @@ from fedbus.data.dataset import MAX_ID, ImageEntry
 from fedbus.data.encodings import decode, read_text
 from fedbus.data.errors import SourceMissingError, TextError
 from fedbus.data.examples import Examples
-from fedbus.data.files import AS_UTF8, files_below, printable
+from fedbus.data.files import AS_UTF8, files_below, printable, some_of
 from fedbus.data.source_options import Note
 from fedbus.data.tables.marks import count_of
 from fedbus.data.vocabulary_files import VOCABULARIES, converted_tokenizer, download_tokenizer
@@ -38,6 +39,12 @@ _WHOLE_LINES = 0.1
 
 In plays with names before the speech, a few are followed by a line break.
 """
+_PARAGRAPHS = 0.95
+"""Smallest share of paragraphs that begin with a speaker in a play whose speeches are paragraphs."""
+_NAME_WORDS = 4
+"""Longer names, in words, look like sentences."""
+_SENTENCES = 0.1
+"""Share of speakers that look like sentences and speak once, above which the pattern is probably too wide."""
 TOKENIZER_NAME = "tokenizer.json"
 """File name of tokenizers on the Hugging Face hub."""
 _HUB_NAME = re.compile(r"[\w.-]+/[\w.-]+")
@@ -168,7 +175,8 @@ def read_texts(
     first group, or all that matches. Text above the first such line of a file belongs to a user with the file's name.
 
     If names have lines of their own, `speaker` must match the whole line. Otherwise, it matches at the beginning of a
-    line, and the rest of this line is said by the speaker.
+    line, and the rest of this line is said by the speaker. If the speeches are paragraphs, a line inside one names a
+    speaker only if it is in capitals, or also begins a paragraph.
 
     `encoding` is the encoding of the files. By default, it is found out, and `note` is called if it is a guess.
 
@@ -267,13 +275,40 @@ def _speeches(contents: Mapping[Path, str], speaker: re.Pattern[str], note: Note
             f"--user-pattern also matches what is said behind the name on {count_of(len(said), 'line')}, which is left "
             "out; to keep it, end the pattern behind the name"
         )
-    return {file: _speeches_in(text, find) for file, text in contents.items()}
+    spoken = _inside_speeches(contents.values(), speaker) if find == speaker.fullmatch else set()
+    if spoken:
+        note(
+            f"--user-pattern also matches {count_of(len(spoken), 'line')} inside paragraphs, such as "
+            f"{min(spoken)[:_SHOWN]!r}; such a line stays speech, unless you put an empty line above it"
+        )
+    speeches = {file: _speeches_in(text, find, spoken) for file, text in contents.items()}
+    turns = Counter(name for found in speeches.values() for name, _ in found if name)
+    sentences = [name[:_SHOWN] for name, count in turns.items() if count == 1 and len(name.split()) > _NAME_WORDS]
+    if len(sentences) > _SENTENCES * len(turns):
+        note(
+            f"the names of {len(sentences):,} of {count_of(len(turns), 'user')} look like sentences and occur once: "
+            f"{some_of(sentences, 2)}; for names in capitals, use a narrower --user-pattern, such as '([A-Z ]+):'"
+        )
+    return speeches
 
 
-def _speeches_in(text: str, find: Callable[[str], re.Match[str] | None]) -> list[Speech]:
+def _inside_speeches(texts: Collection[str], speaker: re.Pattern[str]) -> set[str]:
+    """Return the lines that match but are speech, such as `Hear me:`, if the speeches of a play are paragraphs."""
+    first, inner = list[str](), list[str]()
+    for text in texts:
+        for above, line in pairwise(["", *text.splitlines()]):
+            if line.strip():
+                (inner if above.strip() else first).append(line)
+    names, others = [*filter(speaker.fullmatch, first)], [*filter(speaker.fullmatch, inner)]
+    if len(names) < _PARAGRAPHS * len(first) or len(names) <= 2 * len(others):
+        return set()
+    return {line for line in others if not line.isupper()}.difference(names)
+
+
+def _speeches_in(text: str, find: Callable[[str], re.Match[str] | None], spoken: Collection[str]) -> list[Speech]:
     parts: list[tuple[str, list[str]]] = [("", [])]
     for line in text.splitlines():
-        if match := find(line):
+        if line not in spoken and (match := find(line)):
             name = match[1] if match.re.groups and match[1] else match[0]
             rest = line[match.end() :].strip()
             parts.append((name, [rest] if rest else []))

@@ -106,7 +106,7 @@ def prepare(
     sheet: str | None = None,
     read_as: Literal["table", "text"] | None = None,
     label_marks: Literal["class", "gap"] | None = None,
-    classes_from: int | None = None,
+    classes_from: int | str | None = None,
     text: str | None = None,
     tokens: int | None = None,
     stride: int | None = None,

@@ -99,12 +99,12 @@ def prepare(
     ] = 0,
     licence: Licence = "unknown",
     classes_from: Annotated[
-        int | None,
+        str | None,
         typer.Option(
             "--classes-from",
-            min=1,
             metavar="LEVEL",
-            help="Level of the folders that are the classes: 1 for those directly below the source. Default: detected.",
+            help="Level of the folders that are the classes: 1 for those directly below the source. 1+2 joins "
+            "the names on two levels. Default: detected.",
             rich_help_panel=_IMAGES,
         ),
     ] = None,
@@ -231,8 +231,9 @@ def prepare(
         typer.Option(
             "--user-pattern",
             metavar="REGEX",
-            help="Pattern at the beginning of lines that names the user of the following text, such as '(.+):' in a "
-            "play. Default: each person of a chat is a user, or else each file. '' keeps a chat as it is.",
+            help="Pattern at the beginning of lines that names the user of the following text, such as '(.+):' if "
+            "each speech is a paragraph below its speaker, or '([A-Z ]+):' for names in capitals. "
+            "Default: each person of a chat is a user, or else each file. '' keeps a chat as it is.",
             rich_help_panel=_TEXTS,
         ),
     ] = None,

@@ -24,6 +24,8 @@ _LINE = re.compile(r"[^\n]*\n|[^\n]+")
 """One line. `str.splitlines` would also split at other characters, which may be part of a cell."""
 _VALUE = re.compile(r"[-+−(]?\s*[€$£¥]?\s*\.?\d[\d\s.,'’:/eE+-]*[%€$£¥]?\)?(?:\s*(?:EUR|USD|GBP|CHF|[AaPp][Mm]))?")
 _COMMENT = re.compile(r"#|%|//|\||```")
+LABELLED = re.compile(r"(?P<label>[A-Za-z][\w-]*[:_]\w+|[a-z]+|[-+]?\d+) +(?P<text>\S.*)")
+"""A line such as `DESC:manner How …`, `spam Win …` or `1 Good …`. Speakers have a capital or end with a colon."""
 _REGULAR = 0.8
 """Smallest share of lines with the same number of cells in a text that may be a table."""
 _PEEKED = 50_000
@@ -152,7 +154,22 @@ def judge(text: str) -> Verdict:
     if width > 1 and count >= _REGULAR * len(rows) and len({*map(tuple, regular)}) >= 3:
         return "unclear"
     words = re.findall(r"[^\s,;:|]+", text[:_PEEKED])
-    return "unclear" if 2 * sum(map(is_value, words)) > len(words) or _has_labels(text) else "text"
+    has_labels = _has_labels(text) or begins_with_labels(text)
+    return "unclear" if 2 * sum(map(is_value, words)) > len(words) or has_labels else "text"
+
+
+def begins_with_labels(text: str) -> bool:
+    """Return whether each line has one of a few labels, a blank and words, and no separator makes columns of them."""
+    lines = {line.strip() for line in text[:_PEEKED].split("\n")[:-1] if line.strip()}
+    found = [match for line in lines if (match := LABELLED.fullmatch(line))]
+    labels = [match["label"] for match in found if any(map(str.isalpha, match["text"]))]
+    # The first words of prose in small letters recur too, but less often.
+    repeats = 10 if any(map(str.isalpha, labels)) else 3
+    if len(labels) <= 0.9 * len(lines) or not 2 <= len({*labels}) <= len(labels) / repeats:
+        return False
+    rows = _filled(text, find_dialect(text))
+    width, count = _usual_width(rows)
+    return width == 1 or count < _REGULAR * len(rows)
 
 
 def _filled(text: str, dialect: Dialect) -> list[list[str]]:

@@ -16,7 +16,7 @@ from fedbus.data.encodings import decode
 from fedbus.data.errors import TableError
 from fedbus.data.tables.arff import is_arff, read_arff
 from fedbus.data.tables.csv_files import read_delimited
-from fedbus.data.tables.dialect import Verdict, judge, without_comments
+from fedbus.data.tables.dialect import LABELLED, Verdict, begins_with_labels, judge, without_comments
 from fedbus.data.tables.json_tables import read_json
 from fedbus.data.tables.names_files import with_names
 from fedbus.data.tables.sparse import is_libsvm, read_libsvm
@@ -80,17 +80,19 @@ def _table(path: Path, text: str) -> Table:
     if is_arff(text):
         return read_arff(source, text)
     if _FASTTEXT.match(text):
-        return _read_fasttext(source, text)
+        return _read_labelled(source, text, _FASTTEXT)
     text, notes = without_comments(text)
+    if name.suffix.lower() not in TEXT_ENDINGS and not is_libsvm(text) and begins_with_labels(text):
+        return _read_labelled(source, text, LABELLED).noting(*notes)
     table = read_libsvm(source, text) if is_libsvm(text) else with_names(read_delimited(source, text), name)
     return table.noting(*notes)
 
 
-def _read_fasttext(source: str, text: str) -> Table:
+def _read_labelled(source: str, text: str, pattern: re.Pattern[str]) -> Table:
     """Return the columns `label` and `text` of lines such as `__label__spam Win a prize`."""
     rows = {}
     for number, line in enumerate(text.split("\n"), 1):
-        if match := _FASTTEXT.fullmatch(line):
+        if match := pattern.fullmatch(line):
             rows[number] = match
         elif line.strip():
             raise TableError(f"{source}, row {number} is not one label followed by a text", hint="keep one label a row")

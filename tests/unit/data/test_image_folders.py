@@ -126,3 +126,13 @@ def test_a_note_names_the_chosen_folders_and_the_option_that_changes_them() -> N
 def test_a_level_without_folders_is_rejected(level: int) -> None:
     with pytest.raises(PreparationError, match="the deepest ones are on level 1"):
         find_layout(folders("cat dog"), classes_from=level)
+
+
+def test_folders_of_the_same_name_are_one_class_unless_levels_are_joined() -> None:
+    images = folders("Greek/character01 Greek/character02 Latin/character01")
+    assert "are one class; --classes-from 1+2 makes 3 classes of these 2" in find_layout(images, classes_from=2).note
+    joined = find_layout(images, classes_from="1+2")
+    assert joined.roles == {folder: Roles("/".join(folder)) for folder in images}
+    assert "one class" not in joined.note
+    with pytest.raises(PreparationError, match="is not a level"):
+        find_layout(images, classes_from="1+")

@@ -141,3 +141,21 @@ def test_texts_are_read_in_other_encodings_than_utf_8(tmp_path: Path) -> None:
     assert "a.txt is not UTF-8, so it was read as CP1252, for example 'Käse" in notes[0]
     (tmp_path / "a.txt").write_bytes("Łódź".encode("cp1250"))
     assert read_texts(tmp_path / "a.txt", encoding="cp1250") == {"a.txt": "Łódź"}
+
+
+def test_a_verse_that_ends_with_a_colon_is_no_speaker(tmp_path: Path) -> None:
+    play = "First Lord:\nHear me:\nI go.\n\n" + "Ghost of ADA:\nStay.\n\n" * 4 + "First Lord:\nNo.\nBO:\nYes."
+    (tmp_path / "play.txt").write_text(play)
+    notes: list[str] = []
+    found = read_texts(tmp_path / "play.txt", speaker="(.+):", note=notes.append)
+    assert found.keys() == {"First Lord", "Ghost of ADA", "BO"}
+    assert found["First Lord"] == "Hear me:\nI go.\n\nNo."
+    assert "1 line inside paragraphs, such as 'Hear me:'" in notes[0]
+
+
+def test_users_whose_names_look_like_sentences_are_noted(tmp_path: Path) -> None:
+    (tmp_path / "play.txt").write_text("ADA:\nWell.\nAnd this is what I say:\nGo.\nBO:\nNo.\n")
+    notes: list[str] = []
+    read_texts(tmp_path / "play.txt", speaker="(.+):", note=notes.append)
+    assert "1 of 3 users look like sentences" in notes[0]
+    assert read_texts(tmp_path / "play.txt", speaker="([A-Z ]+):").keys() == {"ADA", "BO"}

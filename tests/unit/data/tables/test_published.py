@@ -181,3 +181,22 @@ def test_a_compressed_table_is_read_up_to_the_limit(tmp_path: Path, monkeypatch:
             read_table(written(tmp_path, name, library.compress(content + b"\n")))
         with pytest.raises(TableError, match="cannot read"):
             read_table(written(tmp_path, name, library.compress(content)[:-20]))
+
+
+def lines_behind(folder: Path, words: tuple[str, str]) -> tuple[Path, list[str]]:
+    texts = [f"Who is {'so ' * (at % 7)}{'x' * at}{', then' * (at % 3)} ?" for at in range(20)]
+    return written(folder, "a.label", "".join(f"{words[at % 2]} {text}\n" for at, text in enumerate(texts))), texts
+
+
+@pytest.mark.parametrize("labels", [("DESC:manner", "LOC:city"), ("ham", "spam"), ("-1", "1")])
+def test_lines_that_begin_with_a_label_and_a_blank_can_be_a_table(labels: tuple[str, str], tmp_path: Path) -> None:
+    path, texts = lines_behind(tmp_path, labels)
+    with pytest.raises(QuestionError, match="may be a table"):
+        read_source(path, SourceOptions())
+    assert cells(read_source(path, SourceOptions(read_as="table"))) == {"label": [*labels] * 10, "text": texts}
+
+
+@pytest.mark.parametrize("names", [("ROMEO:", "JULIET:"), ("ada:", "bo:"), ("HAM.", "OPH."), ("ADA", "BO")])
+def test_lines_that_begin_with_a_speaker_are_prose(names: tuple[str, str], tmp_path: Path) -> None:
+    path, _ = lines_behind(tmp_path, names)
+    assert read_source(path, SourceOptions()) == {"a.label": path.read_text()}
