@@ -118,11 +118,11 @@ def listed(names: Iterable[str]) -> str:
     return some_of([short(name) for name in names])
 
 
-def unknown_classes(source: str, unknown: Sequence[str], classes: Sequence[str]) -> PreparationError:
-    """Return the error for held-out examples whose classes no user has."""
+def unknown_classes(source: str, unknown: Sequence[str], classes: Sequence[str], how: str = "") -> PreparationError:
+    """Return the error for held-out examples whose classes no user has. `how` says how to leave them out."""
     return PreparationError(
         f"{source} has {listed(unknown)}, which no user has; the users have {listed(classes)}",
-        hint="write the classes alike in both, or leave these examples out",
+        hint=f"write the classes alike in both, or leave these examples out{how}",
     )
 
 

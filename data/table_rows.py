@@ -24,6 +24,7 @@ from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.units import units_in
+from fedbus.data.tables.usefulness import may_be_id
 
 _MANY_SKIPPED = 0.1
 """Share of skipped rows above which a note becomes a warning, because the others may not be typical."""
@@ -111,6 +112,9 @@ def infer_rows(
             f"{counts} may be the number of people or things in each row, but is used as an input; if it is, write a "
             f"row for each of them, and leave the column out: --without {quote(counts)}"
         )
+    for name in (column.name for column in selection.columns if not options.column):
+        if may_be_id(name, contents[name]):
+            note(f"warning: {name} may be an id, but is used as an input; to leave it out, add --without {quote(name)}")
     fill = options.gaps == "fill"
     rows = _read(table, selection.columns, contents, labels, skipped, user, fill=fill, known=True, note=note)
     of_users = rows.usable[list(users(rows))]
@@ -153,7 +157,11 @@ def read_rows(
         labels = as_classes([str(text) for text in labels], label.classes)
         unknown = {*labels}.difference(label.classes)
         if unknown and not skip_unknown:
-            raise unknown_classes(table.source, sorted(unknown), label.classes)
+            how = (
+                ": prepare the users' table without --held-out and with -o users, then run fedbus data prepare "
+                f"{quote(table.source)} --like users -o held_out"
+            )
+            raise unknown_classes(table.source, sorted(unknown), label.classes, how)
         if unknown:
             known = np.array([text not in unknown for text in labels])
             count = len(labels) - int(np.count_nonzero(known))
@@ -287,23 +295,22 @@ def _read(
             hint="add --gaps fill, or leave columns out: --without NAME, once for each",
         )
     lost = f"skipped {count_of(len(reasons), 'row')} with a gap"
-    if len(reasons) > _MANY_SKIPPED * len(table):
-        lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{_greatest_loss(table, user, reasons)}"
+    of_class = "" if isinstance(labels, np.ndarray) else _greatest_loss("class", labels, reasons, above=0.5)
+    if of_class or len(reasons) > _MANY_SKIPPED * len(table):
+        of_user = _greatest_loss("user", table.texts(user, "--user"), reasons) if user and user in table.columns else ""
+        lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{of_class}{of_user}"
     note(f"{lost}; --gaps fill keeps them, with the mean of the column")
     entries = [SkippedEntry(source=table.row(row), reason=reason) for row, reason in reasons.items()]
     return TableRows(table, encoded.values, labels, np.flatnonzero(~incomplete), (*skipped, *entries))
 
 
-def _greatest_loss(table: Table, user: str | None, skipped: Iterable[int]) -> str:
-    """Name the user who loses the largest share of rows, as the end of a sentence. Return "" if there are no users."""
-    if user is None or user not in table.columns:
+def _greatest_loss(group: str, names: Sequence[str | None], skipped: Iterable[int], *, above: float = 0) -> str:
+    """Name the user or class that loses the largest share of rows, if it is `above`, as the end of a sentence."""
+    rows, lost = Counter(names), Counter(name for row in skipped if (name := names[row]) is not None)
+    most = max(lost, key=lambda name: (lost[name] / rows[name], lost[name]), default=None)
+    if most is None or lost[most] <= above * rows[most]:
         return ""
-    users = table.texts(user, "--user")
-    rows, lost = Counter(users), Counter(name for row in skipped if (name := users[row]) is not None)
-    if not lost:
-        return ""
-    most = max(lost, key=lambda name: (lost[name] / rows[name], lost[name]))
-    return f"; the user {quoted(most)} loses most, {lost[most]:,} of {rows[most]:,}"
+    return f"; the {group} {quoted(most)} loses most, {lost[most]:,} of {rows[most]:,}"
 
 
 def _filled(columns: Sequence[Column], values: NDArray[np.float32]) -> tuple[Column, ...]:

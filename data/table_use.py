@@ -20,7 +20,7 @@ from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.label import find_label, label_choices, usual_label
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.table import Table
-from fedbus.data.tables.usefulness import has_sentences, useless
+from fedbus.data.tables.usefulness import UNIQUE_WORDS, has_sentences, useless
 
 TEXT = "text"
 """Name of a column that has texts, however short they are."""
@@ -80,6 +80,7 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
     others = [name for name in others if name not in (*texts, label)]
     contents = Contents(table, _likely_notation(table, others))
     if label is None and (text == TEXT or not others):
+        _note_further_texts(text, texts, "", note)
         labels = possible_labels(contents, others)
         classified = f"; to classify them: --text {quote(text)} --label {quote(labels[0])}" if labels else ""
         more = f" (or {some_of(labels[1:])})" if labels[1:] else ""
@@ -92,7 +93,18 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
     if any(not useless(name, contents[name]) for name in inputs):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
         return TableUse("rows", label=label)
+    texts += [name for name in inputs if useless(name, contents[name]) == UNIQUE_WORDS]
+    _note_further_texts(text, [name for name in texts if name != label], f" --label {quote(label)}", note)
     return TableUse("classified", text, label, _user(table, options, note))
+
+
+def _note_further_texts(text: str, texts: Sequence[str], label_option: str, note: Note) -> None:
+    """Name the columns with texts that a model does not get, since it reads only one."""
+    if further := [name for name in texts if name != text]:
+        note(
+            f"the texts are those of {text}; left out: {some_of(further, 20)}; to read another column instead, add "
+            f"--text {quote(further[0])}{label_option}"
+        )
 
 
 def _declared_label(table: Table, options: SourceOptions, note: Note) -> str | None:

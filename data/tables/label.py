@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median
@@ -14,8 +15,19 @@ from fedbus.data.errors import QuestionError
 from fedbus.data.files import some_of
 from fedbus.data.tables.content import Content
 from fedbus.data.tables.dialect import is_value
-from fedbus.data.tables.marks import folded, is_gap, plain, plain_label, quoted, short, summarised, without_stop
-from fedbus.data.tables.usefulness import is_id, is_row_number
+from fedbus.data.tables.marks import (
+    count_of,
+    folded,
+    is_gap,
+    plain,
+    plain_label,
+    quoted,
+    short,
+    summarised,
+    without_stop,
+)
+from fedbus.data.tables.table import as_text
+from fedbus.data.tables.usefulness import is_id, is_row_number, may_be_id, may_be_time
 
 LabelMarks = Literal["class", "gap"]
 LABELS = ("label", "labels", "class", "target", "y")
@@ -53,9 +65,10 @@ def find_label(source: str, contents: Mapping[str, Content]) -> str:
         return likely[0]
     choices = label_choices(contents)
     shown = some_of([short(name) for name in contents], 20)
+    examples = ", or ".join(f"--label {name!r} with {_some_values(contents[name])}" for name in choices[:2])
     raise QuestionError(
         f"{source} has no column with a usual name for labels; it has {shown}",
-        hint=f"name the column that a model should predict, for example --label {choices[0]!r}" if choices else "",
+        hint=f"name the column that a model should predict, for example {examples}" if choices else "",
         option="label",
         choices=choices,
     )
@@ -72,7 +85,20 @@ def label_choices(contents: Mapping[str, Content]) -> tuple[str, ...]:
         and not (content.kind == "words" and _hardly_recur(content.distinct, content.filled))
     ]
     likely = [name for name in names if _has_classes(contents[name])]
-    return tuple(dict.fromkeys([*names[-1:], *likely, *reversed(names)]))
+    usual = [name for name in names if not may_be_id(name, contents[name]) and not may_be_time(contents[name])]
+    first = usual[-1:]
+    if first and first[0] not in likely and re.fullmatch(r"column \d+", first[0]):
+        # Published files without a header may have a score behind the class, or the class in front of measurements.
+        before_last = [name for name in usual[-2:] if contents[name].kind in ("words", "yes-no")]
+        first = before_last[-1:] or (likely if likely == usual[:1] else first)
+    return tuple(dict.fromkeys([*first, *likely, *reversed(usual), *names]))
+
+
+def _some_values(content: Content) -> str:
+    """Return the first distinct cells of a column for a message."""
+    values = content.cells.values if content.cells else dict.fromkeys(content.numbers[:100].ravel()[:100].tolist())
+    shown = [quoted(text) for value in [*values][:3] if (text := as_text(value))]
+    return f"{count_of(content.distinct, 'value')} ({', '.join(shown)}{', …' if content.distinct > len(shown) else ''})"
 
 
 def check_recurring(source: str, name: str, labels: Sequence[str], contents: Mapping[str, Content]) -> None:

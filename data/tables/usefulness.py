@@ -17,7 +17,10 @@ MIN_SERIES = 32
 """Minimum number of columns that are numbered alike, such as pixel0, pixel1 and so on, to be parts of one thing."""
 CONSTANT, ID, ROW_NUMBER = "the same value in all rows", "an id", "it numbers the rows"
 """Reasons to leave out a column that a model may take all the same."""
+UNIQUE_WORDS = "nearly every row has another word"
+"""Reason to leave out a column of names or short texts."""
 _ID = re.compile(r"(?is:(?:.*[\W_])?(?:id|uuid|guid))|.*[a-z](?:Id|ID)")
+_SERIAL = re.compile(r"(?i)(sample|case|record|serial|row|specimen|patient|subject)[\W_]*(code ?)?(number|no|nr)\W*")
 _FEW = 5
 """Largest number of distinct words that are categories in any table, however short."""
 _TEXT_LENGTH = 30
@@ -38,7 +41,7 @@ def useless(name: str, content: Content) -> str:
     if content.kind == "words" and has_sentences(content.cells):
         return "free text"
     if content.kind == "words" and content.distinct > max(_FEW, content.filled / 2):
-        return "nearly every row has another word"
+        return UNIQUE_WORDS
     return ROW_NUMBER if is_row_number(content) else ""
 
 
@@ -46,6 +49,29 @@ def is_id(name: str, content: Content) -> bool:
     """Return whether a column has ids, by its name. Their values may recur, for example for a patient."""
     whole = content.kind == "words" or (content.kind == "number" and not np.any(content.numbers % 1 > 0))
     return whole and _ID.fullmatch(name) is not None
+
+
+def may_be_id(name: str, content: Content) -> bool:
+    """Return whether whole numbers may be ids: by their name, or as large, distinct ones in a nameless first column."""
+    if not _are_whole(content):
+        return False
+    if name == "column 1":
+        return content.distinct > 0.9 * content.filled and bool(np.nanmin(content.numbers) >= 1_000)
+    return _SERIAL.fullmatch(name) is not None
+
+
+def may_be_time(content: Content) -> bool:
+    """Return whether all numbers of a column may be Unix times from 1989 to 2039, in seconds or milliseconds."""
+    if not _are_whole(content):
+        return False
+    low, high = float(np.nanmin(content.numbers)), float(np.nanmax(content.numbers))
+    return any(low > 6e8 * unit and high < 2.2e9 * unit for unit in (1, 1_000))
+
+
+def _are_whole(content: Content) -> bool:
+    """Return whether a column has a whole number in each row, and enough rows that this is no chance."""
+    is_long = content.kind == "number" and content.numbers.ndim == 1 and content.filled >= MANY_ROWS
+    return is_long and not np.any(content.numbers % 1 > 0)
 
 
 def has_sentences(cells: Any) -> bool:
@@ -58,9 +84,7 @@ def has_sentences(cells: Any) -> bool:
 
 def is_row_number(content: Content) -> bool:
     """Return whether the sorted numbers of a column are whole and have equal distances."""
-    if content.kind != "number" or content.numbers.ndim > 1 or content.filled < MANY_ROWS:
-        return False
-    if np.any(content.numbers % 1 > 0):
+    if not _are_whole(content):
         return False
     steps = np.diff(np.sort(content.numbers[~np.isnan(content.numbers)].astype(np.float64)))
     return bool(steps.min() > 0.99 * steps.max() > 0)

@@ -135,8 +135,8 @@ def test_rows_with_a_gap_are_skipped_and_listed_or_filled(tmp_path: Path) -> Non
         ("row 3", "no value in column height"),
         ("row 4", "no value in column age"),
     ]
-    lost = "warning: skipped 2 rows with a gap, 50% of all; --gaps fill keeps them, with the mean of the column"
-    assert lost in found.notes
+    lost = "warning: skipped 2 rows with a gap, 50% of all; the class 'b' loses most, 2 of 2"
+    assert f"{lost}; --gaps fill keeps them, with the mean of the column" in found.notes
     filled = prepared(table, tmp_path, gaps="fill")
     assert filled.users.values.tolist() == [[30, 1.5], [40, 1.75], [50, 2]]
     assert filled.users.table is not None
