@@ -27,6 +27,7 @@ const LEVELS = [
   ['1', 'the outer folders'],
   ['2', 'the folders in them'],
   ['3', 'one level deeper'],
+  ['1+2', 'the outer folders with those in them'],
 ] as const;
 
 /** Name of the small model that the gateway builds for photos. */
