@@ -140,7 +140,8 @@ async def test_pictures_stay_at_their_site_and_a_cut_link_changes_no_model(tmp_p
         assert {data.user.split("-")[0] for data in updates} == {"user", "lyon"}
         for submitted in updates:
             update = await both.bus.objects.get(submitted.update)
-            assert any(update[:1000] in way for way in crossed) == submitted.user.startswith("lyon")
+            # An update can begin with zeros, as others do.
+            assert any(update.lstrip(b"\0")[:1000] in way for way in crossed) == submitted.user.startswith("lyon")
         model = await both.bus.objects.get(calm[0].model)
         assert any(model[:1000] in way for way in crossed)
 
