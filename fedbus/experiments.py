@@ -226,7 +226,7 @@ def compare(
     if seeds is not None or first is not None:
         chosen = seeds_of(DEFAULT_SEEDS if seeds is None else seeds, first or 0)
     models = DataModels(watch or _ignore)
-    sides = both_sides((_changes(a), _changes(b)), chosen, base={}, folder=Path(), options=options, models=models)
+    sides = both_sides((_changes(a), _changes(b)), chosen, folder=Path(), options=options, models=models)
     differences = comparisons.check_sides(*sides)
     measure, note = comparisons.measure_for(metric, *sides)
     for line in filter(None, (differences, note)):

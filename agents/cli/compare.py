@@ -84,9 +84,7 @@ def compare(
     has_seeds = seeds is not None or is_given(context, "first_seed")
     chosen = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS)) if has_seeds else None
     given = _settings(context, {**options, "users": users})
-    sides = both_sides(
-        (first, second), chosen, base={}, folder=Path(), options=given, models=DataModels(print_progress)
-    )
+    sides = both_sides((first, second), chosen, folder=Path(), options=given, models=DataModels(print_progress))
     differences = check_sides(*sides)
     measure, note = measure_for(wanted, *sides)
     for line in filter(None, (differences, note)):

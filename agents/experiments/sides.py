@@ -50,7 +50,6 @@ def both_sides(
     methods: tuple[str | Settings, str | Settings],
     seeds: Sequence[int] | None,
     *,
-    base: Settings,
     folder: Path,
     options: Settings,
     models: DataModels | None = None,
@@ -60,8 +59,7 @@ def both_sides(
     Args:
         methods: the two texts on the command line, or changes to the settings.
         seeds: the seeds to simulate. Default: those of a side that has finished, or else 0 to 9.
-        base: the settings that changes such as ``proximal=0.1`` apply to.
-        folder: start of relative paths in ``base`` and ``options``.
+        folder: start of relative paths in ``options``.
         options: settings of both sides, which replace those in files.
         models: chooses models for data without one. Give it to hear of its choices.
 
@@ -73,7 +71,7 @@ def both_sides(
     seeds = seeds_to_compare((a.finished if a else None, b.finished if b else None), seeds, options)
     # A run file can be in another folder.
     options = _with_absolute_paths(options, folder)
-    planner = _Planner(seeds, merged(base, options), folder, options, models or DataModels())
+    planner = _Planner(seeds, folder, options, models or DataModels())
     return a or planner.side(methods[0]), b or planner.side(methods[1])
 
 
@@ -104,7 +102,6 @@ class _Planner:
     """Plans the runs of the sides that have not finished. ``both_sides`` explains its attributes."""
 
     seeds: Sequence[int]
-    base: Settings
     folder: Path
     options: Settings
     models: DataModels
@@ -130,7 +127,7 @@ class _Planner:
     def _changed(self, name: str, changes: Settings) -> Side:
         if "seed" in changes:
             raise RunFileError("a method has no seed, because both run with the same ones", hint="leave seed out")
-        settings = merged(self.base, config_names(nested(changes)))
+        settings = merged(self.options, config_names(nested(changes)))
         return Side(name, plan_runs(settings, self.seeds, self.folder, name, self.models))
 
     def _in_file(self, path: Path, entry: str) -> Side:

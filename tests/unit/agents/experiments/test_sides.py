@@ -19,11 +19,9 @@ from fedbus.agents.schemas.local_training import StragglerSpec
 from tests.small_data import few_held_out
 from tests.unit.agents.experiments.made_up import scores
 
-BASE: dict[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 2}
-
 
 def sides(first: str, second: str, seeds: int = 2, **options: Any) -> tuple[Side, Side]:
-    return both_sides((first, second), range(seeds), base=BASE, folder=Path(), options=options)
+    return both_sides((first, second), range(seeds), folder=Path(), options=options)
 
 
 def test_changes_are_named_as_in_run_files_or_by_their_last_part():
@@ -175,8 +173,11 @@ def test_seeds_and_options_without_an_effect_are_refused(
 
 def test_several_settings_that_differ_are_named(tmp_path: Path):
     (tmp_path / "mine.toml").write_text("users = 4\nexamples_per_user = 5\n")
-    both = both_sides((f"{tmp_path}/mine.toml", "fedadam"), [0], base=BASE, folder=Path(), options={})
-    assert check_sides(*both) == "A and B differ in rounds (10 and 2), strategy (fedavg and fedadam)."
+    both = both_sides((f"{tmp_path}/mine.toml", "fedadam"), [0], folder=Path(), options={})
+    assert (
+        check_sides(*both)
+        == "A and B differ in users (4 and 100), examples_per_user (5 and 20), strategy (fedavg and fedadam)."
+    )
     assert check_sides(*sides("fedavg", "fedadam")) == ""
 
 
@@ -184,7 +185,7 @@ def test_a_finished_run_is_compared_with_the_planned_ones_before_they_start():
     _, planned = sides("fedavg", "fedavg")
     finished = Side("a", finished={0: replace(scores(0.5), held_out=2_000, size=(9, 5, 2))})
     assert check_sides(finished, planned) == (
-        "A has 9 users with 5 examples each and 2 rounds, and B has 4 users with 5 examples each and 2 rounds."
+        "A has 9 users with 5 examples each and 2 rounds, and B has 100 users with 20 examples each and 10 rounds."
     )
     with pytest.raises(RunFileError, match="different examples"):
         check_sides(Side("a", finished={0: scores(0.5)}), planned)
