@@ -62,7 +62,7 @@ class OutputForm:
     def loss(self, loss: Callable[..., Any]) -> Callable[[Tensor, Tensor], Any]:
         """Return a loss of logits and targets that passes the model's own outputs and their targets to `loss`.
 
-        Those losses of torch that expect logits or their log-softmax get these instead of probabilities.
+        If a torch loss expects logits or log-probabilities, it gets them instead of probabilities.
         """
 
         def compute(values: Tensor, targets: Tensor) -> Any:

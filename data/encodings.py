@@ -50,7 +50,7 @@ def decode(content: bytes, encoding: str | None = None) -> Decoded:
 def read_text(path: Path) -> str:
     """Return the text of a file that a person may have written or edited, as `decode` reads it.
 
-    Raises OSError if the file cannot be read, and UnicodeError if it is no text.
+    Raises OSError if the file cannot be read, and UnicodeError if it does not contain text.
     """
     return decode(path.read_bytes()).text
 

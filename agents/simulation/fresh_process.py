@@ -29,7 +29,7 @@ work_on_copy(descriptor)"""
 class FreshProcess:
     """A worker in a new Python process, with the methods of a process of ``multiprocessing``.
 
-    It leads a session of its own. So Ctrl-C does not reach it, and the processes that it starts end with it.
+    It starts a new session, so Ctrl-C does not reach it. Its child processes end with it.
     """
 
     def __init__(self, connection: Connection) -> None:

@@ -31,7 +31,7 @@ def check_first_step(trainer: CheckedTrainer, expected: TorchSteps, features: ND
 def find_weak_spots(trainer: CheckedTrainer, expected: TorchSteps, inputs: NDArray[np.float32]) -> list[str]:
     """Return a warning for each unusual batch with which the first step is not finite.
 
-    They are no errors, because the users' data may not have such batches.
+    The build continues, because the users' data may never contain such a batch.
     """
     batches = {
         "an example whose values are all 0": np.concatenate([inputs[:1], np.zeros_like(inputs[:1])]),

@@ -163,7 +163,7 @@ export function withOption(options: Options, name: string, value: string): Optio
   const { [name]: _, ...others } = options;
   // With another label, other columns are useful.
   if (name === 'label') delete (others as Record<string, unknown>).column;
-  // Without users, there is no field to take the split back.
+  // The field for the split is hidden without users, so its value could not be reset.
   if (name === 'user') delete (others as Record<string, unknown>).split;
   return value === '' ? others : { ...others, [name]: value };
 }

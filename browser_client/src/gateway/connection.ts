@@ -19,7 +19,7 @@ const MAX_DELAY_MS = 30_000;
 const SILENT_HEARTBEATS = 3;
 /** WebSocket close code: a newer connection uses the same client name. */
 const REPLACED = 4001;
-/** HTTP status with which the gateway answers a request for its WebSocket that is no upgrade. */
+/** HTTP status of the gateway's answer to a plain HTTP request for its WebSocket path. */
 const UPGRADE_REQUIRED = 426;
 const NO_UPGRADES =
   'the gateway answers, but no WebSocket opens. Probably the proxy does not forward WebSocket upgrades, or changes ' +
