@@ -77,8 +77,11 @@ def _own_modules() -> Iterator[ModuleType]:
     """Yield the modules below the working folder or the script's folder that are not installed packages."""
     own, installed = (Path.cwd(), Path(sys.path[0]).absolute()), (Path(sys.prefix), Path(sys.base_prefix))
     for name, module in list(sys.modules.items()):
+        # Libraries of cffi pass `isinstance`, but are not modules.
+        if not issubclass(type(module), ModuleType):
+            continue
         # Other ways to read the attribute would make lazy modules import their content.
-        spec = object.__getattribute__(module, "__dict__").get("__spec__") if isinstance(module, ModuleType) else None
+        spec = object.__getattribute__(module, "__dict__").get("__spec__")
         if spec is None or spec.name != name or name.partition(".")[0] == "fedbus":
             continue
         path = Path(spec.origin or "")

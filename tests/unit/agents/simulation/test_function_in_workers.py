@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import multiprocessing
 import os
+import pickle
 import signal
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import pytest
 
 from fedbus.agents.schemas.events import UpdateSubmitted
 from fedbus.agents.simulation.custom_training import TrainingFunctionError
+from fedbus.agents.simulation.fresh_process import copy_of
 from fedbus.agents.simulation.workers import WorkerFailedError
 from tests.unit.agents.simulation.test_simulate import events_of, shifted, simulated, small
 
@@ -58,6 +60,13 @@ def test_a_plain_script_trains_with_openmp_a_data_loader_and_its_own_changed_mod
     processes, factors = zip(*map(str.split, done.stdout.splitlines()), strict=True)
     assert factors == ("0.5",) * 4
     assert len(set(processes)) == 3
+
+
+def test_a_library_of_cffi_among_the_modules_does_not_prevent_a_copy():
+    from cryptography.hazmat.bindings._rust import _openssl
+
+    assert any(module is _openssl.lib for module in list(sys.modules.values()))
+    assert pickle.loads(copy_of(lambda: 3))() == 3
 
 
 def test_a_function_that_cannot_be_copied_trains_in_this_process(caplog: pytest.LogCaptureFixture):
