@@ -36,7 +36,7 @@ RUN PYTHONDONTWRITEBYTECODE= python -m compileall -q /app
 USER fedbus
 WORKDIR /var/lib/fedbus
 ENTRYPOINT ["python", "-m"]
-CMD ["fedbus.agents.cli", "--help"]
+CMD ["fedbus.agents.tools.cli", "--help"]
 
 FROM fedbus AS browser
 USER root

@@ -70,7 +70,7 @@ docs: setup-dev  ## Write anew what of the documentation follows from the code.
 	@$(PY) docs/write_protocol.py
 	@$(PY) docs/write_reference.py
 	@$(PY) docs/list_decisions.py
-	@$(PY) -m fedbus.agents.schemas
+	@$(PY) -m fedbus.agents.core.schemas
 
 site: setup-dev  ## Build the documentation as a site that needs no server: build/site/index.html.
 	@$(PY) docs/site/build.py

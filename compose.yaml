@@ -177,7 +177,7 @@ services:
     profiles: ["browser"]
     image: fedbus-browser
     build: { context: ., target: browser }
-    command: ["fedbus.agents.cli", "client", "--browser", "1"]
+    command: ["fedbus.agents.tools.cli", "client", "--browser", "1"]
     networks: ["page"]
     depends_on:
       gateway: { condition: service_healthy }

@@ -1,14 +1,14 @@
 """The agents of federated learning: independent processes that communicate only through events on the bus.
 
 These are the events of one round in their order. Each entry names the publisher, and the function that decides on the
-event. Start there to follow a round through the code. ``fedbus.agents.schemas.events`` describes all events.
+event. Start there to follow a round through the code. ``fedbus.agents.core.schemas.events`` describes all events.
 
 1.  ``run.started``: an operator creates a run.
-    ``fedbus.agents.run_control.run_setup.start_run``
+    ``fedbus.agents.runtime.run_control.run_setup.start_run``
 2.  ``images.labelled``: the labeller has labelled one user's examples. Each run has one such event per user.
     ``fedbus.agents.labeller.service.Labeller.handle``
 3.  ``round.started``: an operator requests the first round, and the dispatcher each further one.
-    ``fedbus.agents.run_control.run_commands.begin_round``, ``fedbus.agents.core.rounds.plan.RunState.decide``
+    ``fedbus.agents.runtime.run_control.run_commands.begin_round``, ``fedbus.agents.core.rounds.plan.RunState.decide``
 4.  ``round.planned``: the dispatcher selects users, and sets the quorum and the deadline.
     ``fedbus.agents.core.rounds.plan.RunState.decide``
 5.  ``task.assigned``: the dispatcher creates a training task for each selected user.

@@ -19,7 +19,7 @@ import nats.aio.client
 from nats.js.api import AckPolicy, ConsumerConfig
 
 from benchmarks.common import report
-from fedbus.agents.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import new_event

@@ -13,16 +13,16 @@ from pathlib import Path
 import httpx
 
 from benchmarks.common import Value, report
-from fedbus.agents.cli.run_config_options import make_config
 from fedbus.agents.client.address import Address
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Finished, Progress, SyntheticTrainer
-from fedbus.agents.run_control.run_setup import RunSources, start_run
+from fedbus.agents.core.schemas.events import RoundClosed, RoundStarted, TaskAssigned
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import RoundClosed, RoundStarted, TaskAssigned
-from fedbus.agents.system.local_system import System, running_system
+from fedbus.agents.tools.cli.run_config_options import make_config
+from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of

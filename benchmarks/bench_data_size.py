@@ -30,7 +30,7 @@ LEAST = 10
 
 def table(size: int, folder: Path) -> Callable[[], object]:
     """Write a table with numbers, words, dates and gaps. Return the function that prepares it."""
-    from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
+    from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
 
     draw = np.random.default_rng(0)
     numbers = draw.normal(50, 20, (size, 7)).round(2).astype(str)
@@ -47,7 +47,7 @@ def images(size: int, folder: Path) -> Callable[[], object]:
     """Write images in two folders. Return the function that prepares them."""
     from PIL import Image
 
-    from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
+    from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
 
     draw = np.random.default_rng(0)
     for name in ("cat", "dog"):
@@ -63,10 +63,10 @@ def task(size: int, folder: Path) -> Callable[[], object]:
     from fedbus.agents.core.learning.augment import default_augmentation
     from fedbus.agents.core.learning.task import TaskInputs, run_task
     from fedbus.agents.core.learning.task_types import open_kind
-    from fedbus.agents.engines import open_engine
+    from fedbus.agents.core.schemas.events import TaskAssigned
+    from fedbus.agents.core.schemas.run_config import TaskSpec
     from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-    from fedbus.agents.schemas.events import TaskAssigned
-    from fedbus.agents.schemas.run_config import TaskSpec
+    from fedbus.agents.runtime.engines import open_engine
     from fedbus.artifacts.manifest import TRAINABLE, artifact_paths, load_manifest
     from fedbus.bus.schemas.values import Ref
 

@@ -17,8 +17,8 @@ from statistics import median
 
 from benchmarks.common import report
 from benchmarks.runs import synthetic_run
+from fedbus.agents.core.schemas.events import TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.schemas.events import TaskAssigned, UpdateSubmitted
 from fedbus.bus.broker.pipelining import Message
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus

@@ -35,10 +35,10 @@ from fedbus.agents.core.client_protocol.messages import (
     parse_server_message,
 )
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.schemas.events import RoundPlanned, RunStarted, TaskAssigned
-from fedbus.agents.schemas.results import UpdateMetrics
-from fedbus.agents.schemas.run_config import QuorumSpec, RunConfig, TrainingSpec
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted, TaskAssigned
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import Ref

@@ -26,11 +26,11 @@ from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.interfaces import Engine, TaskType
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.engines import open_engine
-from fedbus.agents.run_control.run_setup import user_name
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE, LEARNING_RATE_DECAY, AugmentationSpec, TaskSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import LEARNING_RATE, LEARNING_RATE_DECAY, AugmentationSpec, TaskSpec
+from fedbus.agents.runtime.engines import open_engine
+from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import load_dataset

@@ -19,7 +19,7 @@ from benchmarks.common import write
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import PAGE
-from fedbus.agents.system.chromium import find_chromium
+from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from tests.browser.runs_to_view import a_run, recording_of

@@ -19,7 +19,7 @@ from statistics import median
 
 from benchmarks.common import report
 from fedbus.agents.aggregator.settings import SPLIT_MB
-from fedbus.agents.schemas.events import RunStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from tests.broker.aggregator.at_work import aggregators, plan, put_updates, start, submit_all, until_model

@@ -22,7 +22,7 @@ from rich.table import Table
 import fedbus
 from benchmarks.common import write
 from benchmarks.peers.simulated import unchanged
-from fedbus.agents.schemas.events import ModelPublished
+from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.results import Event
 
 SIZES: dict[str, dict[str, Any]] = {

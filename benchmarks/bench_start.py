@@ -16,12 +16,12 @@ from pathlib import Path
 
 from benchmarks.common import report
 from fedbus.agents.aggregator.service import Aggregator
+from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher
 from fedbus.agents.gateway.hub import Hub
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored

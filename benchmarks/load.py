@@ -18,18 +18,18 @@ from pathlib import Path
 import numpy as np
 
 from benchmarks.common import report
-from fedbus.agents.analysis.verify import verify_runs
-from fedbus.agents.cli.run_config_options import make_config
 from fedbus.agents.client.address import Address
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Finished, Progress, SyntheticTrainer
-from fedbus.agents.run_control.run_setup import user_name
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.schemas.events import RoundStarted, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
-from fedbus.agents.schemas.run_config import RunConfig
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.system.local_system import System, running_system
+from fedbus.agents.runtime.run_control.run_setup import user_name
+from fedbus.agents.tools.analysis.verify import verify_runs
+from fedbus.agents.tools.cli.run_config_options import make_config
+from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored

@@ -14,13 +14,13 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from fedbus.agents.cli.run_config_options import make_config
-from fedbus.agents.run_control.run_lookup import events_so_far
-from fedbus.agents.run_control.run_setup import RunSources, start_run
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.schemas.events import RoundStarted, RunFinished
-from fedbus.agents.system.client_mix import ClientMix
-from fedbus.agents.system.local_system import client_commands, running_system
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
+from fedbus.agents.tools.cli.run_config_options import make_config
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import client_commands, running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
@@ -37,7 +37,7 @@ def demo_report(clients: str, *, rounds: int, users: int = 100, extra: tuple[str
         TimeoutExpired: the demo took longer than ``RUN_S``.
     """
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as out:
-        argv = [sys.executable, "-m", "fedbus.agents.cli", "demo", "--clients", clients, "--rounds", str(rounds)]
+        argv = [sys.executable, "-m", "fedbus.agents.tools.cli", "demo", "--clients", clients, "--rounds", str(rounds)]
         argv += ["--users", str(users), "--out", out, *extra]
         done = subprocess.run(argv, capture_output=True, text=True, timeout=RUN_S, check=False)
         if done.returncode:

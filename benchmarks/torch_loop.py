@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 from benchmarks.torch_client import Engine, ModuleEngine, User, accuracy, seed_for, train_mismatches
 from fedbus.agents.core.labels.sources import simulated_labels
-from fedbus.agents.schemas.run_config import LEARNING_RATE, LEARNING_RATE_DECAY
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE, LEARNING_RATE_DECAY
 from fedbus.artifacts.base_model import load_base
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, HELD_OUT
 from fedbus.artifacts.learning_rate import with_learning_rate

@@ -8,9 +8,9 @@ from pydantic import BaseModel
 
 from fedbus.agents.core.client_protocol import messages
 from fedbus.agents.core.client_protocol.limits import Limits
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.results import UpdateMetrics
-from fedbus.agents.schemas.run_config import AugmentationSpec, TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import AugmentationSpec, TaskSpec
 from fedbus.bus.schemas.values import Ref
 
 LEASE = "shop.1.user-007.1"

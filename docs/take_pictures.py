@@ -28,8 +28,8 @@ from rich.console import Console
 from rich.terminal_theme import SVG_EXPORT_THEME
 from rich.text import Text
 
-from fedbus.agents.cli.live_render import HOLD, SHOW
-from fedbus.agents.system.chromium import find_chromium
+from fedbus.agents.tools.cli.live_render import HOLD, SHOW
+from fedbus.agents.tools.system.chromium import find_chromium
 
 FOLDER = Path(__file__).resolve().parent / "pictures"
 WIDTH, HEIGHT = 1200, 800
@@ -52,7 +52,7 @@ class Fedbus:
     async def __call__(self, *words: str) -> str:
         """Return the output of ``fedbus WORDS``."""
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "fedbus.agents.cli", *words), cwd=self.folder, stdout=asyncio.subprocess.PIPE
+            *(sys.executable, "-m", "fedbus.agents.tools.cli", *words), cwd=self.folder, stdout=asyncio.subprocess.PIPE
         )
         output, _ = await process.communicate()
         if process.returncode:
@@ -64,7 +64,7 @@ class Fedbus:
         ours, theirs = pty.openpty()
         ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", LINES, COLUMNS, 0, 0))
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "fedbus.agents.cli", *words),
+            *(sys.executable, "-m", "fedbus.agents.tools.cli", *words),
             cwd=self.folder,
             env={**os.environ, "TERM": "xterm-256color", "COLORTERM": "truecolor"},
             stdin=theirs,
@@ -98,7 +98,7 @@ async def running() -> AsyncIterator[tuple[Fedbus, str]]:
             *(
                 sys.executable,
                 "-m",
-                "fedbus.agents.cli",
+                "fedbus.agents.tools.cli",
                 "up",
                 "--port",
                 "0",

@@ -29,11 +29,11 @@ from fedbus.agents.core.client_protocol.reputation import FIRST_SLOTS
 from fedbus.agents.core.learning.augment import augment, mix
 from fedbus.agents.core.learning.encodings import BLOCK, encode_update
 from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import AugmentationSpec, TaskSpec
 from fedbus.agents.gateway.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.results import UpdateMetrics
-from fedbus.agents.schemas.run_config import AugmentationSpec, TaskSpec
 from fedbus.artifacts.manifest import (
     ArtifactFile,
     ArtifactManifest,

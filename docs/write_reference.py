@@ -23,11 +23,11 @@ from tables import cell, table, type_of  # beside this script
 from written_page import keep
 
 import fedbus
-from fedbus.agents.cli.main import app
+from fedbus.agents.core.schemas.__main__ import DESCRIPTION
 from fedbus.agents.gateway import web
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.settings import settings_classes, variable
-from fedbus.agents.schemas.__main__ import DESCRIPTION
+from fedbus.agents.tools.cli.main import app
 from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.payload import EVERY_ROLE, live_messages, payloads
 

@@ -41,11 +41,15 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from fedbus import old_names
+
+old_names.install()
+
 if TYPE_CHECKING:
     from fedbus import events, strategies, testing
-    from fedbus.agents.analysis.replay import Difference, Replay
-    from fedbus.agents.schemas.run_config import RunConfig
-    from fedbus.agents.simulation.custom_training import UserTask
+    from fedbus.agents.core.schemas.run_config import RunConfig
+    from fedbus.agents.tools.analysis.replay import Difference, Replay
+    from fedbus.agents.tools.simulation.custom_training import UserTask
     from fedbus.artifacts.declared_inputs import Images, Text, Vectors
     from fedbus.artifacts.user_model import Model
     from fedbus.bus.errors import FedbusError
@@ -98,9 +102,9 @@ __all__ = [
 ]
 
 _MODULES = {
-    "fedbus.agents.analysis.replay": ("Difference", "Replay"),
-    "fedbus.agents.schemas.run_config": ("RunConfig",),
-    "fedbus.agents.simulation.custom_training": ("UserTask",),
+    "fedbus.agents.tools.analysis.replay": ("Difference", "Replay"),
+    "fedbus.agents.core.schemas.run_config": ("RunConfig",),
+    "fedbus.agents.tools.simulation.custom_training": ("UserTask",),
     "fedbus.artifacts.declared_inputs": ("Images", "Text", "Vectors"),
     "fedbus.artifacts.user_model": ("Model",),
     "fedbus.bus.errors": ("FedbusError",),

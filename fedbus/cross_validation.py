@@ -6,8 +6,8 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal
 
-from fedbus.agents.analysis.tables import as_frame
-from fedbus.agents.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds
+from fedbus.agents.tools.analysis.tables import as_frame
+from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds
 from fedbus.bus.process.folders import temporary_folder
 from fedbus.experiments import Watch, problems_of, simulated_runs
 from fedbus.run_settings import Settings, file_of_arguments

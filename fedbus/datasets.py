@@ -10,9 +10,9 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
-from fedbus.agents.run_control.data_defaults import artifacts_for
-from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
-from fedbus.agents.run_control.data_summary import DataSummary, summarise
+from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
+from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
 from fedbus.artifacts.manifest import SUGGESTED, load_manifest
 from fedbus.bus.process.folders import temporary_folder
 from fedbus.data.dataset import USERS, load_dataset

@@ -1,6 +1,6 @@
 """The classes of ``event.data``, one for each event type except ``runs.settled``, which only agents use."""
 
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ImagesLabelled,
     ModelEvaluated,

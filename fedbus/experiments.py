@@ -11,22 +11,22 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from fedbus.agents.analysis.tables import ResultTable, as_frame
+from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.experiments import comparison as comparisons
-from fedbus.agents.experiments.chosen_measure import choose_measure, user_models
-from fedbus.agents.experiments.execution import RunDone, simulate_runs
-from fedbus.agents.experiments.finished_sides import DEFAULT_SEEDS
-from fedbus.agents.experiments.outputs import write_tables
-from fedbus.agents.experiments.planned_run import PlannedRun
-from fedbus.agents.experiments.progress import ExperimentProgress
-from fedbus.agents.experiments.recordings import RunRecordings
-from fedbus.agents.experiments.results import Measure, SweepResults
-from fedbus.agents.experiments.sides import RUNS, both_sides
-from fedbus.agents.experiments.sweep_file import read_sweep_file, seeds_of, sweep_of
-from fedbus.agents.experiments.text_table import as_latex, as_markdown, text_table
-from fedbus.agents.run_control.data_models import DataModels
-from fedbus.agents.schemas.counting import number_of
+from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.tools.analysis.tables import ResultTable, as_frame
+from fedbus.agents.tools.experiments import comparison as comparisons
+from fedbus.agents.tools.experiments.chosen_measure import choose_measure, user_models
+from fedbus.agents.tools.experiments.execution import RunDone, simulate_runs
+from fedbus.agents.tools.experiments.finished_sides import DEFAULT_SEEDS
+from fedbus.agents.tools.experiments.outputs import write_tables
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.progress import ExperimentProgress
+from fedbus.agents.tools.experiments.recordings import RunRecordings
+from fedbus.agents.tools.experiments.results import Measure, SweepResults
+from fedbus.agents.tools.experiments.sides import RUNS, both_sides
+from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, seeds_of, sweep_of
+from fedbus.agents.tools.experiments.text_table import as_latex, as_markdown, text_table
 from fedbus.bus.process.folders import temporary_folder
 from fedbus.results import RunFailedError
 from fedbus.run_settings import with_sources

@@ -1,7 +1,10 @@
-"""Redirect imports and commands of earlier versions, in which ``agents`` and ``bus`` were top-level packages.
+"""Redirect imports and commands that use the module names of earlier versions.
 
-The installation adds a hook to Python's import system (``fedbus-old-names.pth``). It calls ``find`` only when a program
-imports ``agents`` or ``bus`` and no other distribution or file provides that name.
+``old_names.txt`` lists the modules that have moved within ``fedbus``. Their old names work without a warning.
+
+In the first versions, ``agents`` and ``bus`` were top-level packages. The installation adds a hook to Python's import
+system (``fedbus-old-names.pth``). It calls ``find`` only when a program imports one of the two, and no other
+distribution or file provides that name.
 """
 
 from __future__ import annotations
@@ -13,26 +16,21 @@ import warnings
 from collections.abc import Sequence
 from importlib.abc import InspectLoader, Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
+from pathlib import Path
 from types import CodeType, ModuleType
 
 PACKAGES = ("agents", "bus")
-MOVED = {
-    "agents.audit": "fedbus.agents.analysis",
-    "agents.core.exchange": "fedbus.agents.core.client_protocol",
-    "agents.core.replay": "fedbus.agents.analysis.replay",
-    "agents.core.strategies.gathering": "fedbus.agents.core.strategies.accumulators",
-    "agents.healthcheck": "fedbus.agents.runtime.health",
-    "agents.words": "fedbus.agents.schemas",
-    "bus.asyncapi": "fedbus.agents.schemas",
-    "bus.words": "fedbus.bus.schemas",
-}
-"""New names of modules and packages that were also renamed when they moved into the package ``fedbus``."""
+_LINES = Path(__file__).with_suffix(".txt").read_text(encoding="utf-8").splitlines()
+MOVED = dict(line.split() for line in _LINES if not line.startswith("#"))
+"""The successor of each module and package that has moved. Both names lack the prefix ``fedbus.``."""
 
 
 def new_name(old: str) -> str:
-    """Return the current full name of a module that an earlier version called ``old``."""
-    prefix = max((name for name in MOVED if f"{old}.".startswith(f"{name}.")), key=len, default="")
-    return MOVED[prefix] + old.removeprefix(prefix) if prefix else f"fedbus.{old}"
+    """Return the current full name of a module. ``old`` is any of its names, with or without the prefix ``fedbus.``."""
+    name = prefix = old.removeprefix("fedbus.")
+    while prefix and prefix not in MOVED:
+        prefix = prefix.rpartition(".")[0]
+    return new_name(MOVED[prefix] + name.removeprefix(prefix)) if prefix else f"fedbus.{name}"
 
 
 class _OldNameLoader(InspectLoader):
@@ -49,12 +47,13 @@ class _OldNameLoader(InspectLoader):
         module.__spec__ = self._new
 
     def get_code(self, fullname: str) -> CodeType | None:
-        """Return the code for ``python -m OLD``, after a warning of one line."""
+        """Return the code for ``python -m OLD``. A name without the prefix ``fedbus.`` gets a warning of one line."""
         old, new = (name.removesuffix(".__main__") for name in (fullname, self._new.name))
         # By default, Python shows deprecation warnings only if they come from __main__. Without a source file to quote,
         # it prints one line.
         message = f"python -m {old} is deprecated, use python -m {new}"
-        warnings.warn_explicit(message, DeprecationWarning, filename=old, lineno=1, module="__main__")
+        if not old.startswith("fedbus."):
+            warnings.warn_explicit(message, DeprecationWarning, filename=old, lineno=1, module="__main__")
         loader = self._new.loader
         return loader.get_code(self._new.name) if isinstance(loader, InspectLoader) else None
 
@@ -62,21 +61,25 @@ class _OldNameLoader(InspectLoader):
         """Return nothing: tracebacks read the file of the real module."""
 
 
-class _Submodules(MetaPathFinder):
-    """Find submodules of the old packages, so that the import system does not load their files a second time."""
+class _OldNameFinder(MetaPathFinder):
+    """Find modules by their old names. It comes first, so that the import system does not load a file a second time."""
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        package = fullname.partition(".")[0]
-        # The imported package `agents` or `bus` can also belong to another project. Leave its submodules alone.
-        if (
-            package == fullname
-            or package not in PACKAGES
-            or sys.modules.get(package) is not sys.modules.get(f"fedbus.{package}")
-        ):
+        package, _, rest = fullname.partition(".")
+        if not rest:
             return None
-        return _spec(fullname)
+        if package == "fedbus":
+            return None if new_name(fullname) == fullname else _spec(fullname)
+        # The imported package `agents` or `bus` can also belong to another project. Leave its submodules alone.
+        is_ours = package in PACKAGES and sys.modules.get(package) is sys.modules.get(f"fedbus.{package}")
+        return _spec(fullname) if is_ours else None
+
+
+def install() -> None:
+    """Let the import system find modules by their old names. Importing ``fedbus`` calls this."""
+    sys.meta_path.insert(0, _OldNameFinder())
 
 
 def _spec(old: str) -> ModuleSpec | None:
@@ -87,9 +90,6 @@ def _spec(old: str) -> ModuleSpec | None:
     spec = ModuleSpec(old, loader, origin=new.origin, is_package=new.submodule_search_locations is not None)
     spec.submodule_search_locations = new.submodule_search_locations
     return spec
-
-
-_submodules = _Submodules()
 
 
 def find(package: str, callers: int = 2) -> ModuleSpec | None:
@@ -108,8 +108,6 @@ def find(package: str, callers: int = 2) -> ModuleSpec | None:
         DeprecationWarning,
         stacklevel=callers + 1,
     )
-    if _submodules not in sys.meta_path:
-        sys.meta_path.insert(0, _submodules)
     return _spec(package)
 
 

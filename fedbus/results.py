@@ -9,13 +9,13 @@ from datetime import datetime
 from html import escape
 from typing import Any
 
-from fedbus.agents.analysis import report
-from fedbus.agents.analysis.report.table import NONE, best_in_words, marked_accuracy, number
 from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
-from fedbus.agents.schemas.run_config import noun_for_examples
+from fedbus.agents.tools.analysis import report
+from fedbus.agents.tools.analysis.report.table import NONE, best_in_words, marked_accuracy, number
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

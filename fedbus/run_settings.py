@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.run_control.data_defaults import artifacts_for, partition_for
-from fedbus.agents.run_control.data_models import DataModels, read_run_with_model
-from fedbus.agents.run_control.run_file import RunFile, config_names, run_of
-from fedbus.agents.run_control.run_setup import RunSources
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.runtime.run_control.data_defaults import artifacts_for, partition_for
+from fedbus.agents.runtime.run_control.data_models import DataModels, read_run_with_model
+from fedbus.agents.runtime.run_control.run_file import RunFile, config_names, run_of
+from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import MANIFEST_NAME, USERS, read_manifest
 

@@ -9,17 +9,17 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
-from fedbus.agents.analysis.tables import TableName, as_frame, table_of
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.run_control.from_run import successor_of
-from fedbus.agents.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
-from fedbus.agents.run_control.run_lookup import CONNECT_S, events_so_far, find_run
 from fedbus.agents.runtime.connection import BrokerDiscovery, dashboard_url
-from fedbus.agents.schemas.events import RoundStarted, RunFinished
-from fedbus.agents.system.chromium import check_clients
-from fedbus.agents.system.client_mix import parse_clients
-from fedbus.agents.system.local_system import GatewayNotReadyError, running_system
-from fedbus.agents.system.processes import ProcessFailedError
+from fedbus.agents.runtime.run_control.from_run import successor_of
+from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
+from fedbus.agents.tools.analysis.tables import TableName, as_frame, table_of
+from fedbus.agents.tools.system.chromium import check_clients
+from fedbus.agents.tools.system.client_mix import parse_clients
+from fedbus.agents.tools.system.local_system import GatewayNotReadyError, running_system
+from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

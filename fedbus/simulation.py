@@ -8,16 +8,16 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from fedbus.agents.analysis.replay import Replay
-from fedbus.agents.analysis.summary_recording import RecordedObjects, record_run
-from fedbus.agents.analysis.tables import TableName, as_frame, results_table
-from fedbus.agents.analysis.users.measure import measure_users
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.run_control.run_commands import new_run_name
-from fedbus.agents.simulation.custom_training import TrainUser
-from fedbus.agents.simulation.devices import Fleet
-from fedbus.agents.simulation.simulate import SimulatedBus, SimulationOptions, complete
-from fedbus.agents.simulation.simulate import simulate as simulate_run
+from fedbus.agents.runtime.run_control.run_commands import new_run_name
+from fedbus.agents.tools.analysis.replay import Replay
+from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
+from fedbus.agents.tools.analysis.tables import TableName, as_frame, results_table
+from fedbus.agents.tools.analysis.users.measure import measure_users
+from fedbus.agents.tools.simulation.custom_training import TrainUser
+from fedbus.agents.tools.simulation.devices import Fleet
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete
+from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
 from fedbus.bus.recording import files
 from fedbus.bus.recording.header import Include
 from fedbus.bus.schemas.envelope import Stored

@@ -25,16 +25,16 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from fedbus.agents.run_control.run_setup import RunSources, user_name
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import RunConfig
-from fedbus.agents.simulation.custom_training import TrainUser
-from fedbus.agents.simulation.devices import Device, Fleet
-from fedbus.agents.simulation.devices_by_name import open_fleet
-from fedbus.agents.simulation.devices_faulty import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
-from fedbus.agents.simulation.restarts import AGENTS, Agent, Restart
-from fedbus.agents.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
-from fedbus.agents.simulation.simulate import simulate as simulate_run
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.run_control.run_setup import RunSources, user_name
+from fedbus.agents.tools.simulation.custom_training import TrainUser
+from fedbus.agents.tools.simulation.devices import Device, Fleet
+from fedbus.agents.tools.simulation.devices_by_name import open_fleet
+from fedbus.agents.tools.simulation.devices_faulty import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
+from fedbus.agents.tools.simulation.restarts import AGENTS, Agent, Restart
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
+from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import payloads
 from fedbus.data.dataset import load_dataset, write_dataset

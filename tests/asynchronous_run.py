@@ -13,8 +13,8 @@ from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, PublishEvent
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.router import RoundRouter
-from fedbus.agents.schemas.asynchronous import AsynchronousSpec
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
+from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
     RoundPlanned,
@@ -23,8 +23,8 @@ from fedbus.agents.schemas.events import (
     RunStarted,
     TaskAssigned,
 )
-from fedbus.agents.schemas.results import Score
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject

@@ -15,8 +15,7 @@ from fedbus.agents.core.learning.decoding import update_norm
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelPublished,
     RoundPlanned,
@@ -24,8 +23,9 @@ from fedbus.agents.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.results import UpdateMetrics
-from fedbus.agents.schemas.run_config import QuorumSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.strategies.registry import built_in
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref

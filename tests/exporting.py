@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.exports.exporter import Exporter, exporter, settled
+from fedbus.agents.tools.exports.exporter import Exporter, exporter, settled
 from fedbus.bus.recording.files import Recording
 
 foreign = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")

@@ -8,8 +8,8 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
-from fedbus.agents.run_control.run_setup import RunSources
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
+from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.data.dataset import load_dataset, write_dataset
 
 EVERY = 20

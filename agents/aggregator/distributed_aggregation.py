@@ -18,9 +18,9 @@ from fedbus.agents.aggregator.settings import AggregatorSettings
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.partial_sums import Merge, SplitRound, select_aggregators
 from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.schemas.events import AGGREGATOR, Heartbeat, PartialSumReady
 from fedbus.agents.runtime.process import HEARTBEAT_S, own_id
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import AGGREGATOR, Heartbeat, PartialSumReady
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
 from fedbus.bus.process.crash_points import crash_point

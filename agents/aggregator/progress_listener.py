@@ -6,8 +6,8 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable
 
+from fedbus.agents.core.schemas.events import Progress
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import Progress
 from fedbus.bus.client import Bus
 
 

@@ -14,13 +14,13 @@ from fedbus.agents.aggregator.update_fetcher import FetchedUpdate, fetch_in_orde
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.schemas.events import RoundExtended, RoundPlanned, RunFinished, RunStarted
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.agents.runtime.event_loop import Follower
 from fedbus.agents.runtime.model_files import local_parents, new_arrays, put_array
 from fedbus.agents.runtime.round_metrics import MetricSource, MetricValue, RoundStatus, expose, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.agents.runtime.tasks import until
-from fedbus.agents.schemas.events import RoundExtended, RoundPlanned, RunFinished, RunStarted
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.crash_points import crash_point

@@ -38,8 +38,8 @@ from fedbus.agents.core.client_protocol.messages import (
     parse_server_messages,
 )
 from fedbus.agents.core.learning.task import TaskProgress
+from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import HARMLESS_REJECTIONS
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.failures import raise_first

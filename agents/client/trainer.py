@@ -22,11 +22,11 @@ from fedbus.agents.core.learning.selection import account
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, run_task
 from fedbus.agents.core.learning.task_types import check_kind, open_kind
 from fedbus.agents.core.learning.user_state import decode_control, decode_state, encode_upload
-from fedbus.agents.engines import choose, open_remembering
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
+from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.tasks import gather_or_cancel
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.results import Platform, UpdateMetrics
-from fedbus.agents.schemas.run_config import TaskSpec
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error

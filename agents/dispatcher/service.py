@@ -10,11 +10,11 @@ from fedbus.agents.core.rounds.end_reasons import over, unknown
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, PublishEvent, ReadDataset
 from fedbus.agents.core.rounds.open_runs_checkpoint import OpenRuns
 from fedbus.agents.core.rounds.plan import RunState, task_spec
+from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished, RunStarted
 from fedbus.agents.runtime.event_loop import Follower
 from fedbus.agents.runtime.round_metrics import MetricSource, MetricValue, RoundStatus, expose, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.agents.runtime.tasks import until
-from fedbus.agents.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished, RunStarted
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, PermissionDeniedError
 from fedbus.bus.process.crash_points import crash_point

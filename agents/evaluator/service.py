@@ -16,12 +16,12 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
 from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores
 from fedbus.agents.core.learning.task_types import TaskKindUnknownError, open_kind
+from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.metric import metric_in
-from fedbus.agents.engines import EngineUnavailableError, choose, open_remembering
 from fedbus.agents.evaluator.scoring import HeldOutScorer
+from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_remembering
 from fedbus.agents.runtime.tasks import until
-from fedbus.agents.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
-from fedbus.agents.schemas.run_dataset import RunDataset
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError

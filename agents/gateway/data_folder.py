@@ -18,8 +18,8 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.gateway.data_messages import MODEL, PREPARED, SOURCE, SUMMARY_FILE
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.run_control.data_summary import DataSummary
-from fedbus.agents.run_control.settings_form import LabelledSources
+from fedbus.agents.runtime.run_control.data_summary import DataSummary
+from fedbus.agents.runtime.run_control.settings_form import LabelledSources
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.problems import describe_error

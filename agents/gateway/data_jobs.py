@@ -21,7 +21,7 @@ LONGEST_S = 3_600.0
 """Seconds after which a preparation is stopped. One of a hundred thousand photos takes some minutes."""
 MAX_LINE = 1 << 20
 """Maximum bytes of one report of the process."""
-PREPARE, LABEL = "fedbus.agents.gateway.data_worker", "fedbus.agents.cli.label_upload"
+PREPARE, LABEL = "fedbus.agents.gateway.data_worker", "fedbus.agents.tools.cli.label_upload"
 """Programs that prepare data and label held-out photos. The second is in a package that the gateway cannot import."""
 _SECRETS = ("FEDBUS_", "NATS_", "OPENAI_", "OTEL_")
 """Prefixes of variables that ``PREPARE`` does not get. It reads files from outside, and needs no login."""

@@ -29,9 +29,9 @@ from fedbus.agents.gateway.data_messages import (
     Request,
 )
 from fedbus.agents.gateway.photo_choices import LABELLER_OPTION, MODEL_OPTION, TRUTH, choose_for_photos
-from fedbus.agents.run_control.data_defaults import artifacts_for
-from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
-from fedbus.agents.run_control.data_summary import SHOWN_COLUMNS, summarise
+from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
+from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_summary import SHOWN_COLUMNS, summarise
 from fedbus.artifacts.suggested_build import build_command
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically

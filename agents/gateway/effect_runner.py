@@ -15,11 +15,11 @@ from collections.abc import Awaitable, Callable
 from fedbus.agents.core.client_protocol import effects
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
+from fedbus.agents.core.schemas.events import Progress, TaskAssigned, UpdateRejected
 from fedbus.agents.gateway.object_cache import ObjectCache
 from fedbus.agents.gateway.spool import Spool
 from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.tasks import gather_or_cancel
-from fedbus.agents.schemas.events import Progress, TaskAssigned, UpdateRejected
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.crash_points import crash_point

@@ -23,6 +23,7 @@ from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.client_protocol.run_list import RunList
+from fedbus.agents.core.schemas.events import RoundPlanned
 from fedbus.agents.gateway.access import Access
 from fedbus.agents.gateway.commit_pipeline import CommitPipeline
 from fedbus.agents.gateway.effect_runner import EffectRunner
@@ -35,7 +36,6 @@ from fedbus.agents.gateway.spool import Spool
 from fedbus.agents.runtime.heartbeats import CLIENTS, OUTDATED, in_heartbeats
 from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.start_position import find_start_position
-from fedbus.agents.schemas.events import RoundPlanned
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.process.failures import raise_first
 from fedbus.bus.schemas.subjects import EVENTS, events_of_type

@@ -14,7 +14,7 @@ from collections.abc import Iterable
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
-from fedbus.agents.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import MalformedSubjectError

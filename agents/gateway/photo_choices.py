@@ -6,9 +6,9 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from fedbus.agents.run_control.data_summary import SMALL, PhotoChoices
-from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
-from fedbus.agents.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.runtime.run_control.data_summary import SMALL, PhotoChoices
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.errors import FedbusError
 from fedbus.data.errors import QuestionError

@@ -10,10 +10,10 @@ import logging
 
 from fedbus.agents.core.client_protocol.run_list import FINISHED_RUN_EVENTS, RunList
 from fedbus.agents.core.client_protocol.runs import Runs
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_config import ManifestFiles
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.start_position import run_boundaries
-from fedbus.agents.schemas.events import RunStarted
-from fedbus.agents.schemas.run_config import ManifestFiles
-from fedbus.agents.schemas.run_dataset import RunDataset
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored

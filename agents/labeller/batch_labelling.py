@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.sources import Images, image_digest
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.api import LabelApi, label_api
 from fedbus.agents.labeller.cache import AnswerCache, open_cache
 from fedbus.agents.labeller.command_context import CommandContext
@@ -28,7 +29,6 @@ from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.replies import Reply
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.tasks import gather_or_cancel
-from fedbus.agents.schemas.run_config import LabellingSpec
 from fedbus.bus.errors import FedbusError
 
 Batch = dict[str, NDArray[np.uint8]]

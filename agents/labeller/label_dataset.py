@@ -6,10 +6,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from fedbus.agents.core.labels.errors import LabelsFileError
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.errors import NothingLabelledError
 from fedbus.agents.labeller.label_images import label_images
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.schemas.run_config import LabellingSpec
 from fedbus.data.dataset import load_dataset
 from fedbus.data.relabel import write_labels
 

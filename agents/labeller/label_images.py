@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.labels.label_file import LabelFile, SetAside, match_answers
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.sources import Images, image_digest
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.batch_labelling import batch_labeller, check_limit, estimate_new, prompt_version
 from fedbus.agents.labeller.cache import open_cache
 from fedbus.agents.labeller.command_context import FOR_DATA_LABELS
@@ -20,7 +21,6 @@ from fedbus.agents.labeller.models import read_models
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.providers import read_recorded
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.schemas.run_config import LabellingSpec
 
 
 def estimate_images(

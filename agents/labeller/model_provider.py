@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 from fedbus.agents.core.labels.labels import Answer, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import Images, image_digest
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.cache import AnswerCache, open_cache
 from fedbus.agents.labeller.providers import FreeProvider, LoadImages, check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.cores import available_cores
-from fedbus.agents.schemas.run_config import LabellingSpec
-from fedbus.agents.schemas.run_dataset import UserShard
 
 if TYPE_CHECKING:
     from fedbus.agents.labeller.image_classifier import ImageClassifier

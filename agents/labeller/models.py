@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.core.labels.errors import LabellingError
+from fedbus.agents.core.schemas.run_config import DEFAULT_LABEL_MODEL
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.schemas.run_config import DEFAULT_LABEL_MODEL
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
 

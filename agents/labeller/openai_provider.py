@@ -7,13 +7,13 @@ from collections.abc import AsyncIterator, Sequence
 
 from fedbus.agents.core.labels.labels import UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.batch_labelling import BatchLabeller, batch_labeller, check_limit
 from fedbus.agents.labeller.command_context import FOR_RUNS, CommandContext
 from fedbus.agents.labeller.costs import NOTHING
 from fedbus.agents.labeller.providers import LoadImages
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.schemas.run_config import LabellingSpec
-from fedbus.agents.schemas.run_dataset import UserShard
 
 
 class OpenAIProvider:

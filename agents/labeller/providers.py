@@ -17,9 +17,9 @@ from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.labels import UserLabels
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import RecordedAnswers, SimulatedLabeller
+from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.errors import LabelModelError
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.schemas.run_dataset import UserShard
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.values import Ref

@@ -20,6 +20,8 @@ from fedbus.agents.core.labels.errors import LabellingError, TruthMissingError
 from fedbus.agents.core.labels.labels import UserLabels, fitting, images_labelled
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import SimulatedLabeller
+from fedbus.agents.core.schemas.events import RunFinished, RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.errors import ApiUnavailableError
 from fedbus.agents.labeller.model_provider import ModelProvider, model_labeller
@@ -32,8 +34,6 @@ from fedbus.agents.runtime.location import TRUTH_FILE, Location
 from fedbus.agents.runtime.round_metrics import age_s
 from fedbus.agents.runtime.start_position import find_start_position
 from fedbus.agents.runtime.tasks import background, gather_or_cancel, until
-from fedbus.agents.schemas.events import RunFinished, RunStarted
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import CaughtUp, EventBus

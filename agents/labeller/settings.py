@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 from pydantic import BeforeValidator, Field, SecretStr, ValidationError, WrapValidator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
+from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
 from fedbus.agents.labeller.errors import ApiAddressError, ApiKeyMissingError, ApiKeyUnusableError
-from fedbus.agents.schemas.run_config import EXAMPLE_MODEL
 from fedbus.bus.process.logs import without_login
 
 

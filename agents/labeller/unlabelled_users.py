@@ -10,9 +10,9 @@ import contextlib
 from collections import deque
 from collections.abc import AsyncIterator, Iterable
 
+from fedbus.agents.core.schemas.events import ImagesLabelled
+from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import ImagesLabelled
-from fedbus.agents.schemas.run_dataset import UserShard
 from fedbus.bus.interface import CaughtUp, EventBus
 from fedbus.bus.schemas.subjects import events_of_type
 

@@ -17,8 +17,8 @@ from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
+from fedbus.agents.core.schemas.events import ROLES
 from fedbus.agents.runtime.settings import SiteSettings, variable
-from fedbus.agents.schemas.events import ROLES
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.settings import DEFAULT_URL, BusSettings
 from fedbus.bus.process.files import write_private

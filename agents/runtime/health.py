@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import sys
 
-from fedbus.agents.schemas.events import Heartbeat
+from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

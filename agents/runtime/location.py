@@ -14,8 +14,8 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.schemas.site_users import SiteUsers
 from fedbus.agents.runtime.settings import SiteSettings
-from fedbus.agents.schemas.site_users import SiteUsers
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.problems import describe_error

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.server_update import NewArray, in_memory
-from fedbus.agents.schemas.events import RoundPlanned
+from fedbus.agents.core.schemas.events import RoundPlanned
 from fedbus.bus.interface import Objects
 from fedbus.bus.objects.reader import SMALL
 from fedbus.bus.process.folders import temporary_folder

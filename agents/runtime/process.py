@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import UTC, datetime
 from typing import NoReturn
 
+from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.agents.runtime.connect import connect_with_retry
 from fedbus.agents.runtime.connection import BrokerDiscovery
 from fedbus.agents.runtime.crash_points import check_crash_points
@@ -23,7 +24,6 @@ from fedbus.agents.runtime.round_metrics import collect_sources
 from fedbus.agents.runtime.settings import MetricsSettings, ProcessSettings, warn_of_misspelled, wrong_setting
 from fedbus.agents.runtime.shutdown import GONE_S, set_by_signals
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import Heartbeat
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

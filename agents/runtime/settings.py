@@ -6,18 +6,14 @@ import functools
 import importlib
 import json
 import os
-import pkgutil
 from collections.abc import Callable
 from difflib import get_close_matches
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated
 
 from pydantic import AliasChoices, BeforeValidator, Field, SecretStr, ValidationError
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-import fedbus.agents
-import fedbus.bus.broker.settings
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
 
@@ -98,9 +94,11 @@ def settings_classes() -> tuple[type[BaseSettings], ...]:
 
     This function imports every module named ``settings``, because the agents' packages do not import each other.
     """
-    for part in pkgutil.iter_modules(fedbus.agents.__path__, "fedbus.agents."):
-        if part.ispkg and find_spec(f"{part.name}.settings") is not None:
-            importlib.import_module(f"{part.name}.settings")
+    agents = Path(__file__).parents[1]
+    for file in sorted(
+        [*agents.glob("*/settings.py"), *agents.glob("tools/*/settings.py")], key=lambda f: f.parent.name
+    ):
+        importlib.import_module(".".join(("fedbus.agents", *file.relative_to(agents).with_suffix("").parts)))
     return tuple(settings for settings in BaseSettings.__subclasses__() if settings.__module__.startswith("fedbus."))
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass
 
-from fedbus.agents.schemas.events import OpenRunsCheckpoint, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RunFinished, RunStarted
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

@@ -17,7 +17,7 @@ from typing import Any
 import fedbus
 from benchmarks.peers.task import SETTINGS, Rounds, Task
 from benchmarks.runs import synthetic_run
-from fedbus.agents.schemas.events import ModelEvaluated, ModelPublished, RoundStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RoundStarted
 from fedbus.bus.schemas.payload import Payload
 
 # Native clients, one for each core of the comparison.
@@ -32,7 +32,7 @@ def demo(settings: Mapping[str, Any], out: Path) -> list[str]:
     argv = [
         sys.executable,
         "-m",
-        "fedbus.agents.cli",
+        "fedbus.agents.tools.cli",
         "demo",
         "--clients",
         f"native:{CLIENTS}",

@@ -12,8 +12,8 @@ from pathlib import Path
 import fedbus
 from benchmarks.peers.ours import rounds_of
 from benchmarks.peers.task import SETTINGS, Plan
-from fedbus.agents.simulation.custom_training import UserTask
-from fedbus.agents.simulation.learner import Vector
+from fedbus.agents.tools.simulation.custom_training import UserTask
+from fedbus.agents.tools.simulation.learner import Vector
 
 
 def unchanged(parameters: Vector, task: UserTask) -> Vector:

@@ -17,9 +17,9 @@ from benchmarks.peers.task import SETTINGS, Plan
 from benchmarks.torch_client import seed_for
 from fedbus.agents.core.labels.sources import simulated_labels
 from fedbus.agents.core.rounds.plan import learning_rate_of
-from fedbus.agents.run_control.run_file import run_of
-from fedbus.agents.run_control.run_setup import RunSources, read_sources, user_name
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, user_name
 from fedbus.artifacts.base_model import load_base
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest

@@ -25,13 +25,13 @@ import fedbus
 from benchmarks.common import OUT
 from benchmarks.scenario.photos import write_photos
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.engines import choose, open_remembering
+from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.labeller.label_dataset import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
-from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
-from fedbus.agents.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
+from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 

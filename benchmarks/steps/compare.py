@@ -15,7 +15,7 @@ from playwright.sync_api import Page
 from benchmarks.steps.browser import BrowserContender, UnsupportedCaseError
 from benchmarks.steps.cases import Case, Work, describe_for_browsers, prepared
 from benchmarks.steps.contenders import CheckedSteps, Contender, NativeContender, Torch, checked_steps, native
-from fedbus.agents.engines import engines
+from fedbus.agents.runtime.engines import engines
 from fedbus.artifacts.step.parity_check import FLOAT16_TOLERANCE
 from fedbus.bus.errors import FedbusError
 

@@ -11,7 +11,7 @@ import torch
 from numpy.typing import NDArray
 
 from benchmarks.steps.cases import CHECKED_STEPS, Work
-from fedbus.agents.engines import choose, open_engine
+from fedbus.agents.runtime.engines import choose, open_engine
 from fedbus.artifacts.manifest import artifact_paths
 from fedbus.artifacts.model_specs import TextSpec
 from fedbus.artifacts.modes import parse_mode

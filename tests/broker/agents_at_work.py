@@ -11,12 +11,12 @@ import numpy as np
 
 from fedbus.agents.aggregator import service as aggregator
 from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.schemas.events import RoundPlanned, RunFinished, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
 from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.evaluator import service as evaluator
 from fedbus.agents.labeller import service as labeller
-from fedbus.agents.schemas.events import RoundPlanned, RunFinished, TaskAssigned, UpdateSubmitted
-from fedbus.agents.schemas.results import UpdateMetrics
-from fedbus.agents.schemas.run_config import QuorumSpec, RunConfig
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored

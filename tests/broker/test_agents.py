@@ -10,14 +10,8 @@ import pytest
 import pytest_asyncio
 
 from fedbus.agents.aggregator import service as aggregator
-from fedbus.agents.analysis.replay import replay_run
-from fedbus.agents.analysis.verify import verify_run
 from fedbus.agents.client.runner import PROGRESS_EVERY_S
-from fedbus.agents.core.strategies.registry import StrategyNotAllowedError, built_in
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.run_control.run_setup import start_run
-from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ImagesLabelled,
     ModelEvaluated,
@@ -33,7 +27,13 @@ from fedbus.agents.schemas.events import (
     TaskAssigned,
     UpdateRejected,
 )
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.strategies.registry import StrategyNotAllowedError, built_in
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.tasks import background
+from fedbus.agents.tools.analysis.replay import replay_run
+from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

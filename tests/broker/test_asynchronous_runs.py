@@ -9,12 +9,8 @@ import pytest
 import pytest_asyncio
 
 from fedbus.agents.aggregator import service as aggregator
-from fedbus.agents.analysis.event_log_checks import rounds_of
-from fedbus.agents.analysis.replay import replay_run
-from fedbus.agents.analysis.verify import verify_run
-from fedbus.agents.run_control.run_setup import start_run
-from fedbus.agents.schemas.asynchronous import AsynchronousSpec
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
+from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundClosed,
     RoundPlanned,
@@ -22,6 +18,10 @@ from fedbus.agents.schemas.events import (
     RunFinished,
     TaskAssigned,
 )
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.tools.analysis.event_log_checks import rounds_of
+from fedbus.agents.tools.analysis.replay import replay_run
+from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import needed

@@ -13,16 +13,16 @@ import nats.errors
 import nats.js.errors
 import pytest
 
-from fedbus.agents.analysis.verify import verify_run
-from fedbus.agents.run_control.run_setup import RunSources, start_run
-from fedbus.agents.run_control.site_setup import make_site
+from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.site_users import SiteUsers
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.location import SITE_FILE
-from fedbus.agents.schemas.events import ModelPublished, RoundStarted, RunFinished, UpdateSubmitted
-from fedbus.agents.schemas.site_users import SiteUsers
-from fedbus.agents.system.client_mix import ClientMix
-from fedbus.agents.system.local_system import running_system
-from fedbus.agents.system.site import running_site
+from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
+from fedbus.agents.runtime.run_control.site_setup import make_site
+from fedbus.agents.tools.analysis.verify import verify_run
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import running_system
+from fedbus.agents.tools.system.site import running_site
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords

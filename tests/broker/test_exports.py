@@ -11,17 +11,17 @@ from typing import Any
 
 import pytest
 
-from fedbus.agents.analysis.tables import RoundRow, as_csv, round_rows, table_of
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.exports import run_follower
-from fedbus.agents.exports.exporter import EXPORT_TARGETS, Exporter, ExportUnknownError, exporter, settings
-from fedbus.agents.exports.failures import TrackerRefusedError, TrackerUnavailableError
-from fedbus.agents.exports.otel import CollectorError
-from fedbus.agents.exports.run_follower import export_run, export_runs
-from fedbus.agents.run_control.run_lookup import RunUnknownError
 from fedbus.agents.runtime.packages import PackageMissingError
+from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import ModelEvaluated
+from fedbus.agents.tools.analysis.tables import RoundRow, as_csv, round_rows, table_of
+from fedbus.agents.tools.exports import run_follower
+from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, ExportUnknownError, exporter, settings
+from fedbus.agents.tools.exports.failures import TrackerRefusedError, TrackerUnavailableError
+from fedbus.agents.tools.exports.otel import CollectorError
+from fedbus.agents.tools.exports.run_follower import export_run, export_runs
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import install_command

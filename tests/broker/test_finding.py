@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.run_control.run_lookup import RunUnknownError, find_run
+from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError, find_run
 from fedbus.bus.client import Bus
 from tests.builders import config, run_started
 

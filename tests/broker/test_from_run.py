@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.rounds.settings import SettingsConflictError
-from fedbus.agents.run_control.from_run import successor_of
-from fedbus.agents.run_control.run_commands import begin_run, cancel_run
-from fedbus.agents.run_control.run_file import RunFileError
-from fedbus.agents.run_control.run_models import BEST
-from fedbus.agents.run_control.run_setup import DataForModel, DataMismatchError
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.run_control.from_run import successor_of
+from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.run_models import BEST
+from fedbus.agents.runtime.run_control.run_setup import DataForModel, DataMismatchError
 from fedbus.bus.client import Bus
 from fedbus.data.standardisation import Scaling
 from tests.broker.test_model_export import evaluate, started

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.learning.task_types import TaskKindUnknownError
-from fedbus.agents.run_control.run_setup import DataMismatchError, RunSources, start_run
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, start_run
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
 from tests.builders import config

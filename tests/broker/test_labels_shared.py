@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA
-from fedbus.agents.schemas.events import ImagesLabelled
-from fedbus.agents.system.local_system import running_system
+from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.recording.files import load_recording
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.fashion_mnist import USERS
@@ -46,7 +46,7 @@ def test_a_demo_asks_nothing_that_labels_run_has_paid_for_and_uses_its_file(
 
     def fedbus(*arguments: object, **more: str) -> None:
         done = subprocess.run(
-            [sys.executable, "-m", "fedbus.agents.cli", *map(str, arguments)],
+            [sys.executable, "-m", "fedbus.agents.tools.cli", *map(str, arguments)],
             capture_output=True,
             text=True,
             timeout=150,

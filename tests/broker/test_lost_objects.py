@@ -8,12 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from fedbus.agents.analysis.replay import replay_run
-from fedbus.agents.analysis.verify import verify_run
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.evaluator import service as evaluator
-from fedbus.agents.run_control.run_setup import start_run
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelPublished,
     RoundClosed,
@@ -23,7 +18,12 @@ from fedbus.agents.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.evaluator import service as evaluator
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.tools.analysis.replay import replay_run
+from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus

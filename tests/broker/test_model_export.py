@@ -11,21 +11,21 @@ import numpy as np
 import pytest
 from typer.testing import CliRunner
 
-from fedbus.agents.analysis.model_comparison import compare_models
-from fedbus.agents.analysis.model_export import (
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.run_control.run_models import ModelUnknownError, listed
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.tools.analysis.model_comparison import compare_models
+from fedbus.agents.tools.analysis.model_export import (
     ExportFolderError,
     ExportFormat,
     check_folder,
     fetched_model,
     write_model,
 )
-from fedbus.agents.analysis.summary_recording import record_run
-from fedbus.agents.cli.model import app
-from fedbus.agents.run_control.run_models import ModelUnknownError, listed
-from fedbus.agents.run_control.run_setup import start_run
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.schemas.events import ModelEvaluated, ModelPublished, RunStarted
-from fedbus.agents.schemas.results import Halves, Score
+from fedbus.agents.tools.analysis.summary_recording import record_run
+from fedbus.agents.tools.cli.model import app
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
@@ -217,7 +217,7 @@ async def test_the_command_reports_a_format_that_is_not_possible(
     complete = await asyncio.to_thread(CliRunner().invoke, app, ["export", unique_run, "-o", str(out)])
     assert complete.exit_code == 0, complete.exception
     assert {path.name for path in out.iterdir()} >= {"model.safetensors", "inference.onnx", "parameters.f32"}
-    monkeypatch.setattr("fedbus.agents.analysis.model_export.whole_tensors", fail)
+    monkeypatch.setattr("fedbus.agents.tools.analysis.model_export.whole_tensors", fail)
     partial = await asyncio.to_thread(CliRunner().invoke, app, ["export", unique_run, "-o", str(tmp_path / "partial")])
     assert "not exported as safetensors: LoRA cannot be merged into a layer" in partial.output
     assert {path.name for path in (tmp_path / "partial").iterdir()} == {"inference.onnx", "parameters.f32", "README.md"}

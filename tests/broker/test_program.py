@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 import fedbus
-from fedbus.agents.run_control.run_commands import RoundRefusedError, RunNameTakenError
-from fedbus.agents.run_control.run_file import RunFileError, run_of
-from fedbus.agents.run_control.run_lookup import RunUnknownError
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.system.processes import ProcessFailedError
+from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, RunNameTakenError
+from fedbus.agents.runtime.run_control.run_file import RunFileError, run_of
+from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
+from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.errors import BrokerUnavailableError
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.samples import write_images
@@ -169,7 +169,7 @@ async def test_a_part_that_keeps_ending_ends_the_block_and_says_how_to_see_more(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("FEDBUS_CRASH_AT", "no-such-place")
-    monkeypatch.setattr("fedbus.agents.system.processes.MAX_QUICK_EXITS", 1)
+    monkeypatch.setattr("fedbus.agents.tools.system.processes.MAX_QUICK_EXITS", 1)
     with pytest.raises(ProcessFailedError, match="no-such-place") as caught:
         await asyncio.wait_for(stay(), 60)
     assert "folder=" in caught.value.hint

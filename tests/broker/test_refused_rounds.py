@@ -10,15 +10,20 @@ import pytest
 import pytest_asyncio
 from typer.testing import CliRunner
 
-from fedbus.agents.cli import stall_diagnosis
-from fedbus.agents.cli.main import app
+from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundStarted, RunFinished
 from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.labeller import service as labeller
-from fedbus.agents.run_control import run_commands
-from fedbus.agents.run_control.run_commands import RoundRefusedError, RunNameTakenError, RunRefusedError, check_free
-from fedbus.agents.run_control.run_lookup import RunUnknownError
+from fedbus.agents.runtime.run_control import run_commands
+from fedbus.agents.runtime.run_control.run_commands import (
+    RoundRefusedError,
+    RunNameTakenError,
+    RunRefusedError,
+    check_free,
+)
+from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import ModelPublished, RoundFailed, RoundStarted, RunFinished
+from fedbus.agents.tools.cli import stall_diagnosis
+from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import Payload

@@ -11,11 +11,11 @@ import numpy as np
 import pytest
 from typer.testing import CliRunner
 
-from fedbus.agents.cli.data import app
-from fedbus.agents.run_control.run_setup import DataMismatchError, RunSources, put_sources, read_sources
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.schemas.run_config import RunConfig
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, put_sources, read_sources
+from fedbus.agents.tools.cli.data import app
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.dataset import load_dataset

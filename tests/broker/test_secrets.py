@@ -18,14 +18,14 @@ import nats
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.analysis.replay import ROLES
-from fedbus.agents.cli.run_config_options import make_config
-from fedbus.agents.run_control.run_setup import start_run
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.schemas.events import RoundStarted, RunFinished
-from fedbus.agents.schemas.run_config import LabellingSpec, RunConfig
-from fedbus.agents.system.client_mix import ClientMix
-from fedbus.agents.system.local_system import System, running_system
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.tools.analysis.replay import ROLES
+from fedbus.agents.tools.cli.run_config_options import make_config
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import DLQ_STREAM, TOKEN_STREAM
@@ -102,7 +102,7 @@ async def use(system: System, server: LabelServer, folder: Path) -> Left:
             "refused by the broker": ("verify", GOOD),
         }.items():
             wrong = {"NATS_PASSWORD": GUESS} if name == "refused by the broker" else {}
-            texts[name] = await run(env | wrong, sys.executable, "-m", "fedbus.agents.cli", *arguments)
+            texts[name] = await run(env | wrong, sys.executable, "-m", "fedbus.agents.tools.cli", *arguments)
     texts |= await messages(connection.settings())
     for path in (*folder.rglob("*.log"), *folder.glob("report*/*"), *folder.rglob("gateway.url")):
         texts[str(path.relative_to(folder))] = path.read_bytes()

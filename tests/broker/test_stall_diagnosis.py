@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.cli import stall_diagnosis as module
-from fedbus.agents.cli.stall_diagnosis import AGENTS, QUIET_S, StallDiagnosis, stall_diagnosis
+from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.location import site_ref
 from fedbus.agents.runtime.process import own_id
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import Heartbeat, RoundStarted
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.tools.cli import stall_diagnosis as module
+from fedbus.agents.tools.cli.stall_diagnosis import AGENTS, QUIET_S, StallDiagnosis, stall_diagnosis
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.payload import Payload

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest_asyncio
 
-from fedbus.agents.cli.local_instance import AGENTS
-from fedbus.agents.cli.stalled_runs import report_stalled_runs
+from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinished
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import Heartbeat, RoundStarted, RunFinished
+from fedbus.agents.tools.cli.local_instance import AGENTS
+from fedbus.agents.tools.cli.stalled_runs import report_stalled_runs
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from tests.builders import BASE_REF, RUN, config, labelled, planned, run_started

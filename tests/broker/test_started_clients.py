@@ -10,12 +10,12 @@ import pytest
 from websockets.asyncio.server import ServerConnection, serve
 from websockets.http11 import Request, Response
 
-from fedbus.agents.cli.started_clients import StartedClients, reason_in
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.system.client_mix import ClientMix
-from fedbus.agents.system.local_system import client_commands
-from fedbus.agents.system.processes import supervisor
+from fedbus.agents.tools.cli.started_clients import StartedClients, reason_in
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import client_commands
+from fedbus.agents.tools.system.processes import supervisor
 from tests.conftest import wait_for
 
 FAILS = "no gateway at ws://127.0.0.1:9/ws: refused"

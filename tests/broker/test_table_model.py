@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import torch
 
-from fedbus.agents.analysis.model_export import fetched_model, write_model
-from fedbus.agents.run_control.data_checks import DataMismatchError
-from fedbus.agents.run_control.run_setup import DataForModel, RunSources, start_run, start_run_from_model
+from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
+from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources, start_run, start_run_from_model
+from fedbus.agents.tools.analysis.model_export import fetched_model, write_model
 from fedbus.artifacts.build import build_artifacts
 from fedbus.artifacts.declared_inputs import Vectors
 from fedbus.artifacts.options import BuildOptions
@@ -24,7 +24,7 @@ from fedbus.bus.client import Bus
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import TableSchema
 from tests.builders import config
-from tests.unit.agents.analysis.test_table_usage import CLASSES, GERMAN, predictions, prepare_table, table
+from tests.unit.agents.tools.analysis.test_table_usage import CLASSES, GERMAN, predictions, prepare_table, table
 
 
 @pytest.mark.large

@@ -21,13 +21,13 @@ import pytest_asyncio
 from prometheus_client.parser import text_string_to_metric_families
 
 from fedbus.agents.aggregator import service as aggregator
+from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted
 from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.runtime.metrics import BROKER_S
 from fedbus.agents.runtime.process import Body, run_agent
 from fedbus.agents.runtime.round_metrics import RoundStatus, collect_sources, round_metrics
 from fedbus.agents.runtime.tasks import background, until
-from fedbus.agents.schemas.events import RoundFailed, RoundStarted
-from fedbus.agents.system import AGENTS
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
@@ -253,7 +253,7 @@ async def test_up_serves_the_figures_of_all_agents_on_ports_in_a_row(tmp_path: P
     first = free_ports(len(AGENTS))
     command = ("up", "--store", str(tmp_path / "store"), "--port", "0", "--nats-port", "0")
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.agents.cli", *command, "--metrics-port", str(first)),
+        *(sys.executable, "-m", "fedbus.agents.tools.cli", *command, "--metrics-port", str(first)),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
     )

@@ -11,11 +11,11 @@ import numpy as np
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.analysis.replay import replay_run
-from fedbus.agents.analysis.verify import verify_run
-from fedbus.agents.run_control.run_setup import start_run
-from fedbus.agents.schemas.events import ModelPublished, RoundStarted, UpdateSubmitted
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.tools.analysis.replay import replay_run
+from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus

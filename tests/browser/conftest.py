@@ -18,8 +18,8 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 from starlette.routing import Route
 
-from fedbus.agents.analysis.report.write import render_html
 from fedbus.agents.runtime.web import listening, serving
+from fedbus.agents.tools.analysis.report.write import render_html
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.builders import RUN
 

@@ -16,9 +16,9 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.engines import choose, open_engine
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.runtime.engines import choose, open_engine
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import load_dataset

@@ -12,15 +12,15 @@ from pathlib import Path
 from urllib.request import Request, urlopen
 
 from fedbus.agents.aggregator import service as aggregator
+from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
 from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.evaluator import service as evaluator
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller import service as labeller
-from fedbus.agents.run_control.run_setup import start_run
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.schemas.events import RoundStarted
-from fedbus.agents.schemas.run_config import QuorumSpec, RunConfig
+from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.payload import Payload

@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Page, expect
 
-from fedbus.agents.analysis.report.write import render_html
+from fedbus.agents.tools.analysis.report.write import render_html
 from tests.browser.conftest import CLIENT
 from tests.browser.runs_to_view import REFUSED, SLOW, SLOWEST, a_run, recording_of
 from tests.builders import RUN

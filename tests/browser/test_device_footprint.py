@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, expect
 
-from fedbus.agents.schemas.events import RoundPlanned, RunFinished
+from fedbus.agents.core.schemas.events import RoundPlanned, RunFinished
 from fedbus.artifacts.manifest import load_manifest
 from tests.browser.conftest import WAIT_MS, launched
 from tests.browser.recorded import ARTIFACTS

@@ -16,7 +16,7 @@ from playwright.async_api import Browser
 
 from fedbus.agents.core.learning.task import run_task
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.engines import engines
+from fedbus.agents.runtime.engines import engines
 from fedbus.artifacts.base_model import load_base
 from fedbus.artifacts.build import build_artifacts
 from fedbus.artifacts.declared_inputs import Text, Vectors

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.schemas.events import RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RunFinished, UpdateSubmitted
 from tests.browser.system import TOKEN, whole_system
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large, pytest.mark.timeout(400)]

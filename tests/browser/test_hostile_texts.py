@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from playwright.async_api import Browser, expect
 
-from fedbus.agents.analysis.report.write import render_html
-from fedbus.agents.schemas.events import RoundFailed, RoundStarted, RunFinished
+from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, RunFinished
+from fedbus.agents.tools.analysis.report.write import render_html
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from tests.browser.runs_to_view import a_run, recording_of

@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, async_playwright
 
-from fedbus.agents.system.chromium import START_PAGE, browser_clients, find_chromium
+from fedbus.agents.tools.system.chromium import START_PAGE, browser_clients, find_chromium
 from fedbus.artifacts.base_model import load_base
 from fedbus.artifacts.build import build_artifacts
 from fedbus.artifacts.manifest import STEP

@@ -17,8 +17,8 @@ import torch
 from PIL import Image
 from playwright.async_api import Browser, BrowserContext, Page, Route, WebSocket, expect
 
-from fedbus.agents.run_control.run_setup import RunSources, start_run
-from fedbus.agents.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
+from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
 from fedbus.artifacts.build import build_artifacts
 from fedbus.artifacts.declared_inputs import Vectors
 from fedbus.artifacts.options import BuildOptions
@@ -28,7 +28,7 @@ from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.builders import config
-from tests.unit.agents.analysis.test_table_usage import CLASSES, GERMAN, prepare_table, table
+from tests.unit.agents.tools.analysis.test_table_usage import CLASSES, GERMAN, prepare_table, table
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 WINDOW = 16

@@ -17,12 +17,12 @@ from fedbus.agents.client.address import Address
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import EngineTrainer, Finished, Progress
-from fedbus.agents.run_control.run_setup import start_run
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.local_training import StragglerSpec
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
-from fedbus.agents.schemas.local_training import StragglerSpec
-from fedbus.agents.schemas.run_config import RunConfig
-from fedbus.agents.simulation.simulate import SimulationOptions, simulate
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.data.dataset import load_dataset
 from tests.browser.conftest import WAIT_MS
 from tests.browser.recorded import ARTIFACTS, recorded_examples, run_natively

@@ -10,8 +10,8 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, expect
 
-from fedbus.agents.schemas.events import RunStarted
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.tokens import new_token
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system

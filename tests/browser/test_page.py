@@ -16,7 +16,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Route, expect
 
-from fedbus.agents.schemas.events import ModelEvaluated, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, UpdateSubmitted
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.schemas.tokens import new_token
 from tests.browser.conftest import WAIT_MS

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.system.local_system import AGENTS, System
-from fedbus.agents.system.processes import supervisor
+from fedbus.agents.tools.system.local_system import AGENTS, System
+from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings

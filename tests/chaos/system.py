@@ -11,15 +11,15 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
-from fedbus.agents.analysis.verify import Verification, verify_run
-from fedbus.agents.cli.run_config_options import make_config
-from fedbus.agents.run_control.run_setup import start_run
+from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.crash_points import IN_CHUNKS
-from fedbus.agents.schemas.events import ModelPublished, RoundStarted, RunFinished
-from fedbus.agents.schemas.run_config import RunConfig
-from fedbus.agents.system.client_mix import ClientMix
-from fedbus.agents.system.local_system import System, running_system
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.tools.analysis.verify import Verification, verify_run
+from fedbus.agents.tools.cli.run_config_options import make_config
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored

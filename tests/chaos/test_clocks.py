@@ -8,8 +8,8 @@ from __future__ import annotations
 from datetime import timedelta
 
 from fedbus.agents.core.rounds.state import RoundState
-from fedbus.agents.schemas.events import RoundClosed, RoundExtended
-from fedbus.agents.schemas.run_config import QuorumSpec
+from fedbus.agents.core.schemas.events import RoundClosed, RoundExtended
+from fedbus.agents.core.schemas.run_config import QuorumSpec
 from tests.builders import RUN, START, Stream, assigned, planned, submitted
 
 HOUR = timedelta(hours=1)

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.schemas.events import ModelPublished, RoundClosed, RoundPlanned, TaskAssigned, UpdateSubmitted
-from fedbus.agents.schemas.run_config import RunConfig
-from fedbus.agents.system.client_mix import ClientMix
-from fedbus.agents.system.local_system import AGENTS, client_commands
-from fedbus.agents.system.processes import Command
+from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RoundPlanned, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import AGENTS, client_commands
+from fedbus.agents.tools.system.processes import Command
 from fedbus.bus.broker.topology import STREAMS
 from tests.chaos.conftest import Survived
 from tests.chaos.network import READY_S, agents_on

@@ -10,8 +10,8 @@ from pathlib import Path
 import nats
 import pytest
 
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.system.client_mix import ClientMix
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.broker.server import find_nats_server
 from fedbus.bus.broker.settings import BusSettings
 from tests.chaos.conftest import Survived

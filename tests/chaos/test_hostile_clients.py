@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.system.client_mix import ClientMix
+from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.artifacts.manifest import TRAINABLE, load_manifest
 from tests.broker.gateway.hostile import KINDS, Kind, attacked
 from tests.chaos.conftest import Survived

@@ -22,11 +22,11 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadBegin,
     UploadCommit,
 )
+from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import RoundClosed, RunFinished, TaskAssigned, UpdateSubmitted
-from fedbus.agents.system import AGENTS
-from fedbus.agents.system.client_mix import ClientMix
+from fedbus.agents.tools.system import AGENTS
+from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from tests.broker.conftest import empty_broker as empty_broker

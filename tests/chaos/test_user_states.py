@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from fedbus.agents.schemas.events import RunFinished, TaskAssigned, UpdateSubmitted
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.events import RunFinished, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import RunConfig
 from tests.chaos.system import Chaos, complete, events_so_far, small
 
 METHODS: dict[str, dict[str, Any]] = {

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.system.local_system import keep_broker
+from fedbus.agents.tools.system.local_system import keep_broker
 from fedbus.bus.broker.cluster import EmbeddedCluster, places, store_of
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer

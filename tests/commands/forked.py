@@ -13,7 +13,7 @@ from pathlib import Path
 from queue import Queue
 from threading import Thread
 
-from fedbus.agents.system.fork_server import LaunchRequest
+from fedbus.agents.tools.system.fork_server import LaunchRequest
 from tests.conftest import wait_for
 
 
@@ -42,7 +42,7 @@ class CommandForks:
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._server = subprocess.Popen(
-            [sys.executable, "-m", "fedbus.agents.system.fork_server"],
+            [sys.executable, "-m", "fedbus.agents.tools.system.fork_server"],
             env=environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -9,6 +9,6 @@ import sys
 if __name__ == "__main__":
     os.chdir(sys.argv[1])
     sys.argv[:2] = ["fedbus"]
-    from fedbus.agents.cli.main import main
+    from fedbus.agents.tools.cli.main import main
 
     main()

@@ -12,8 +12,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from fedbus.agents.cli.nats_config import write_logins
-from fedbus.agents.system import AGENTS
+from fedbus.agents.tools.cli.nats_config import write_logins
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.cluster import ROUTE_PORT, free_ports
 from fedbus.bus.broker.server import find_nats_server
 from tests.commands.conftest import ROOT, Running, Shell

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.cli.doctor import examine
+from fedbus.agents.tools.cli.doctor import examine
 from tests.commands.conftest import Shell
 
 SAYS = "finds no usable sandbox (on Debian, apt-get install -y chromium-sandbox; or train with --clients native:2)"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.cli.doctor import can_build_page
+from fedbus.agents.tools.cli.doctor import can_build_page
 from tests.commands.conftest import ROOT, Shell
 
 INSTALL = "install -q -y --no-install-recommends --no-upgrade --no-remove"

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.run_control.run_file import RunFileError, as_toml, read_run_file
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE_DECAY, LabellingSpec, QuorumSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.schemas.run_config import LEARNING_RATE_DECAY, LabellingSpec, QuorumSpec
+from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, read_run_file
 from fedbus.artifacts.manifest import load_manifest
 from tests.builders import config, run_started
 from tests.commands.conftest import Shell

@@ -11,7 +11,7 @@ import pytest
 
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.agents.runtime.shutdown import GONE_S
-from fedbus.agents.system import AGENTS
+from fedbus.agents.tools.system import AGENTS
 from tests.commands.conftest import Running, Shell
 from tests.conftest import wait_for
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.cli.nats_config import write_logins
 from fedbus.agents.gateway.access import Access
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.system import AGENTS
+from fedbus.agents.tools.cli.nats_config import write_logins
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.broker.server import embedded_server, find_nats_server
 from fedbus.bus.broker.server_version import check_server_version

@@ -14,7 +14,7 @@ import termios
 
 import pytest
 
-from fedbus.agents.cli.live_render import HOLD, SHOW
+from fedbus.agents.tools.cli.live_render import HOLD, SHOW
 from tests.commands.conftest import Shell
 
 WIDTH, HEIGHT = 60, 15
@@ -28,7 +28,7 @@ async def in_a_terminal(shell: Shell, *words: str, until: str = "", **environmen
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", HEIGHT, WIDTH, 0, 0))
     kept = {name: value for name, value in shell.environment.items() if name != "COLUMNS"}
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.agents.cli", *words),
+        *(sys.executable, "-m", "fedbus.agents.tools.cli", *words),
         cwd=shell.folder,
         env={**kept, "TERM": "xterm", **environment},
         stdin=theirs,

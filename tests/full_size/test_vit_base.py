@@ -21,8 +21,8 @@ from PIL import Image
 from fedbus.agents.core.learning.decoding import decode_update
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.schemas.events import RoundPlanned, TaskAssigned, UpdateSubmitted
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.artifacts.ort_training import NativeTrainer
 from fedbus.bus.recording.files import load_recording
@@ -48,7 +48,7 @@ class Prepared(NamedTuple):
 
 def fedbus(*arguments: object, **env: str) -> str:
     done = subprocess.run(
-        [sys.executable, "-m", "fedbus.agents.cli", *map(str, arguments)],
+        [sys.executable, "-m", "fedbus.agents.tools.cli", *map(str, arguments)],
         capture_output=True,
         text=True,
         timeout=1_500,

@@ -32,7 +32,7 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_chunk,
 )
 from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     DroppedImage,
     ModelEvaluated,
     ModelPublished,
@@ -43,8 +43,8 @@ from fedbus.agents.schemas.events import (
     RunFinished,
     UpdateRejected,
 )
-from fedbus.agents.schemas.results import Score, UpdateMetrics
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.results import Score, UpdateMetrics
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.recording.formats import FORMAT
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import Payload

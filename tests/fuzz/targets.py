@@ -17,7 +17,6 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.analysis.replay import replay_run
 from fedbus.agents.core.client_protocol.messages import (
     MAX_CHUNK_BYTES,
     UploadCommit,
@@ -42,6 +41,7 @@ from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
 from fedbus.agents.gateway.objects import UnsatisfiableRangeError, parse_range
 from fedbus.agents.labeller.label_file import read_answers, read_label_file
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
+from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped

@@ -26,7 +26,7 @@ from agents.core.strategies.strategy import Step, Strategy
 from agents.words.events import TaskAssigned
 from bus.client import Bus
 from bus.words.payload import new_role
-from fedbus.agents.schemas import events
+from fedbus.agents.core.schemas import events
 assert TaskAssigned is events.TaskAssigned
 """
 SMALL = ("--users", "3", "--images", "2", "--rounds", "1")

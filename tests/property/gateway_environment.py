@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from fedbus.agents.core.client_protocol.connections import Upload
 from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     Payload,
     RoundClosed,
     RoundFailed,

@@ -25,8 +25,8 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.client_protocol.upload_rules import UpdateRefusedError, validate_update
 from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.schemas.events import Payload, TaskAssigned, UpdateSubmitted
-from fedbus.agents.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.events import Payload, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.schemas.values import Frozen
 from tests.builders import PARAMETERS, assigned, config, planned, ref_of, run_started
 from tests.property.gateway_environment import Broker, Delivery, Disk, EventStream

@@ -33,7 +33,7 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_whole,
 )
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
-from fedbus.agents.schemas.events import RoundClosed, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, UpdateSubmitted
 from tests.builders import RUN, submitted
 from tests.conftest import examples
 from tests.property.gateway_simulation import (

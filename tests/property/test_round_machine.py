@@ -14,9 +14,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState
+from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RoundFailed, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.schemas.events import ModelPublished, RoundClosed, RoundFailed, UpdateSubmitted
-from fedbus.agents.schemas.run_config import QuorumSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

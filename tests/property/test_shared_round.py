@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
 from fedbus.agents.core.rounds.partial_sums import Merge, SplitRound
-from fedbus.agents.schemas.events import PartialSumReady, RunStarted
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.events import PartialSumReady, RunStarted
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject

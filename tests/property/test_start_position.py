@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.rounds.open_runs_checkpoint import SETTLE_EVERY, OpenRuns
 from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.schemas.events import MAX_OPEN_RUNS, OpenRunsCheckpoint, RunFinished, RunStarted
 from fedbus.agents.runtime.start_position import start_position_of
-from fedbus.agents.schemas.events import MAX_OPEN_RUNS, OpenRunsCheckpoint, RunFinished, RunStarted
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import START, config, labelled, planned, ref_of, run_started

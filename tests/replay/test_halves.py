@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.analysis.replay import replay_run
-from fedbus.agents.analysis.replay_evaluation import recorded_held_out
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.experiments.scores import read_scores
-from fedbus.agents.run_control.run_file import run_of
-from fedbus.agents.schemas.events import ModelEvaluated
-from fedbus.agents.schemas.results import Halves
-from fedbus.agents.simulation.simulate import SimulationOptions, complete, simulate
+from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.tools.analysis.replay import replay_run
+from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
+from fedbus.agents.tools.experiments.scores import read_scores
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, complete, simulate
 from fedbus.bus.recording.files import Recording, load_recording, record
 from tests.small_data import sources
 

@@ -18,10 +18,7 @@ from typing import Any, TypeVar
 import pytest
 from typer.testing import CliRunner
 
-from fedbus.agents.analysis.event_log_checks import check_events
-from fedbus.agents.analysis.replay import ROLES, Replay, Role, replay_run
-from fedbus.agents.cli.main import app
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
@@ -34,7 +31,10 @@ from fedbus.agents.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.results import Score
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.tools.analysis.event_log_checks import check_events
+from fedbus.agents.tools.analysis.replay import ROLES, Replay, Role, replay_run
+from fedbus.agents.tools.cli.main import app
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -93,7 +93,7 @@ def test_the_order_of_the_updates_does_not_change_the_model(recorded_run: Record
 
 def test_fedbus_replay_ends_with_the_recorded_models_digest(recorded_run: Recording) -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "fedbus.agents.cli", "replay", str(SMALL_RUN)],
+        [sys.executable, "-m", "fedbus.agents.tools.cli", "replay", str(SMALL_RUN)],
         capture_output=True,
         text=True,
         timeout=60,

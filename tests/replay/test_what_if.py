@@ -10,11 +10,11 @@ import pytest
 from typer.testing import CliRunner, Result
 
 import fedbus
-from fedbus.agents.analysis.replay.other_rules import OtherAggregation
-from fedbus.agents.analysis.what_if import WhatIf
-from fedbus.agents.cli.main import app
-from fedbus.agents.schemas.events import RunStarted
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.tools.analysis.replay.other_rules import OtherAggregation
+from fedbus.agents.tools.analysis.what_if import WhatIf
+from fedbus.agents.tools.cli.main import app
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import load_recording
 from tests.small_data import few_held_out

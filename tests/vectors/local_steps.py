@@ -13,8 +13,8 @@ from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.local_method import UserVectors, personal_parameters
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.manifest import TrainableTensor
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.schemas.values import Ref

@@ -38,9 +38,9 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.results import UpdateMetrics
-from fedbus.agents.schemas.run_config import AugmentationSpec, TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import AugmentationSpec, TaskSpec
 from fedbus.artifacts.learning_rate import with_learning_rate
 from fedbus.artifacts.optimizer import LEARNING_RATE_INITIALIZER, build_optimizer
 from fedbus.artifacts.pixels import pixel_table

@@ -14,12 +14,9 @@ from datetime import UTC, timedelta
 from typing import Any
 
 from fedbus.agents.core.rounds.state import attempt_of
-from fedbus.agents.core.views.as_json import run_json
-from fedbus.agents.core.views.pace import time_left
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.schemas.asynchronous import AsynchronousSpec
-from fedbus.agents.schemas.engine_kinds import kind_of
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
+from fedbus.agents.core.schemas.engine_kinds import kind_of
+from fedbus.agents.core.schemas.events import (
     DroppedImage,
     ModelEvaluated,
     ModelPublished,
@@ -34,7 +31,10 @@ from fedbus.agents.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.views.as_json import run_json
+from fedbus.agents.core.views.pace import time_left
+from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.envelope import Stored
 from tests.asynchronous_run import World, simulate

@@ -13,8 +13,8 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, run_task
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import DEFAULT_KIND, TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples

@@ -26,8 +26,8 @@ from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.presence import Presence
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import Expected, UpdateRefusedError
-from fedbus.agents.schemas.events import UpdateRejected
-from fedbus.agents.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.events import UpdateRejected
+from fedbus.agents.core.schemas.results import UpdateMetrics
 
 log = logging.getLogger(__name__)
 PARALLEL = 8

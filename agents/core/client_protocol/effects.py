@@ -17,8 +17,8 @@ from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
 from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.client_protocol.messages import Hello, UploadBegin, WholeUpdate
 from fedbus.agents.core.client_protocol.upload_rules import Expected, submission
-from fedbus.agents.schemas.events import Progress, UpdateRejected, UpdateSubmitted
-from fedbus.agents.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.events import Progress, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.values import Frozen, Ref
 

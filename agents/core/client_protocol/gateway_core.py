@@ -45,9 +45,9 @@ from fedbus.agents.core.client_protocol.presence import Presence
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import Progression, UpdateRefusedError, check_size
 from fedbus.agents.core.client_protocol.uploads import Uploads
-from fedbus.agents.schemas.events import Progress
-from fedbus.agents.schemas.run_config import ManifestFiles
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.events import Progress
+from fedbus.agents.core.schemas.run_config import ManifestFiles
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.envelope import Stored
 
 PROGRESS_INTERVAL_S = 0.1

@@ -10,8 +10,8 @@ from typing import Literal
 
 from pydantic import Field
 
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.results import UploadTimings
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import UploadTimings
 from fedbus.bus.schemas.values import Frozen, Name
 
 TaskKey = tuple[str, int, str]

@@ -17,8 +17,8 @@ from typing import Annotated, Literal, TypeVar
 
 from pydantic import FailFast, Field, TypeAdapter, ValidationError
 
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.results import Count, Loss, UpdateMetrics
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import Count, Loss, UpdateMetrics
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen, Name, Sha256, ShortText

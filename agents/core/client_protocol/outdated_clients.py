@@ -10,7 +10,7 @@ import re
 
 from fedbus.agents.core.client_protocol.messages import Hello
 from fedbus.agents.core.rounds.method_checks import uses_methods
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
 
 _BROWSER = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")
 _NATIVE = frozenset({"onnxruntime-training native", "synthetic native"})

@@ -43,7 +43,7 @@ from fedbus.agents.core.client_protocol.speeds import Speeds
 from fedbus.agents.core.client_protocol.task_deadlines import TaskDeadlines
 from fedbus.agents.core.client_protocol.task_scheduler import Eligibility, RankedQueue, ScheduledTask, TaskScheduler
 from fedbus.agents.core.client_protocol.uploads import Uploads
-from fedbus.agents.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.schemas.envelope import Event
 
 log = logging.getLogger(__name__)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND
 from fedbus.agents.core.views.best import Contenders, best_json, best_round, contenders_with
 from fedbus.agents.core.views.status import RunPhase
-from fedbus.agents.schemas.events import ModelEvaluated, RunFinished, RunStarted
-from fedbus.agents.schemas.run_config import DEFAULT_KIND
 from fedbus.bus.schemas.envelope import Stored
 
 FINISHED_RUN_EVENTS = (RunStarted, RunFinished, ModelEvaluated)

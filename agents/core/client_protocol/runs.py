@@ -16,7 +16,7 @@ from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.outdated_clients import needs_new_clients
 from fedbus.agents.core.client_protocol.upload_rules import Expected
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     RoundClosed,
     RoundFailed,
     RoundPayload,
@@ -27,8 +27,8 @@ from fedbus.agents.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.run_config import SCAFFOLD, ManifestFiles, QuorumSpec
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, ManifestFiles, QuorumSpec
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.references import references

@@ -14,9 +14,9 @@ from fedbus.agents.core.learning.decoding import update_norm
 from fedbus.agents.core.learning.encodings import Buffer, encoded_size
 from fedbus.agents.core.learning.selection import account
 from fedbus.agents.core.learning.user_state import ENCODING
-from fedbus.agents.schemas.events import RejectionCode, TaskAssigned, UpdateSubmitted
-from fedbus.agents.schemas.results import UpdateMetrics
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.events import RejectionCode, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
 

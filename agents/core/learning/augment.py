@@ -29,7 +29,7 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.schemas.run_config import AugmentationSpec
+from fedbus.agents.core.schemas.run_config import AugmentationSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 
 MAX_SIDE = 1024

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from fedbus.agents.core.learning.ranges import ranges_of
 from fedbus.agents.core.learning.scores import EvaluationDetails, Fit, ModelScores, scores_of_counts
-from fedbus.agents.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.bus.schemas.values import Ref
 
 

@@ -12,7 +12,7 @@ from functools import lru_cache
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.results import Halves, Score
 
 MIN_EXAMPLES = 20
 """With fewer examples, a half would say too little about a model."""

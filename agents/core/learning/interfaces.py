@@ -14,8 +14,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.scores import ModelScores
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import TaskSpec
 
 Tensor = NDArray[Any]
 """An array whose type and shape depend on the model and the task type. The first axis is that of the examples."""

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine, Tensor
 from fedbus.agents.core.learning.local_steps import CorrectedEngine, StepCorrection, Trainer, Vector
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.manifest import TrainableTensor
 
 

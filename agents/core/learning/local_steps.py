@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine, Tensor
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.run_config import TaskSpec
 
 Vector = NDArray[np.float32]
 

@@ -12,7 +12,7 @@ from pydantic import Field
 
 from fedbus.agents.core.learning.confusion import ConfusionCounts
 from fedbus.agents.core.learning.halves import Indices, scores_of_halves
-from fedbus.agents.schemas.results import LARGEST_LOSS, Halves, Score
+from fedbus.agents.core.schemas.results import LARGEST_LOSS, Halves, Score
 from fedbus.bus.schemas.values import Frozen
 
 MAX_LOSS = LARGEST_LOSS

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import drawn
-from fedbus.agents.schemas.run_config import Select, Steps
+from fedbus.agents.core.schemas.run_config import Select, Steps
 
 
 class ExampleCounts(NamedTuple):

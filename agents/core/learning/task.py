@@ -19,9 +19,9 @@ from fedbus.agents.core.learning.features import Predictor, UserFeatures
 from fedbus.agents.core.learning.interfaces import Batch, Engine, TaskType, Tensor
 from fedbus.agents.core.learning.local_method import NO_VECTORS, LocalMethod, UserVectors
 from fedbus.agents.core.learning.selection import choose
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.results import MAX_LOSSES, UpdateMetrics
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import MAX_LOSSES, UpdateMetrics
+from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.bus.errors import FedbusError
 
 T = TypeVar("T")

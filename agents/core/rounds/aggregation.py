@@ -25,6 +25,7 @@ from fedbus.agents.core.rounds.norm_limit import NormLimit
 from fedbus.agents.core.rounds.server_update import AggregatedModel, NewArray, in_memory, server_update
 from fedbus.agents.core.rounds.staleness import staleness_factor
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, code_of
+from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundPlanned, RunStarted, UpdateRejected
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.core.strategies.strategy import (
@@ -35,7 +36,6 @@ from fedbus.agents.core.strategies.strategy import (
     attributed_to_strategy,
     needs_work,
 )
-from fedbus.agents.schemas.events import ModelPublished, RoundFailed, RoundPlanned, RunStarted, UpdateRejected
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

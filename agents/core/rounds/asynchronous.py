@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     RejectionCode,
     RoundPayload,
     RoundPlanned,

@@ -5,7 +5,7 @@ These functions are not in ``plan``, so that commands can use them without impor
 
 from __future__ import annotations
 
-from fedbus.agents.schemas.events import RunFinished
+from fedbus.agents.core.schemas.events import RunFinished
 
 
 def over(run: str, finished: RunFinished) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedbus.agents.schemas.events import RunStarted
+from fedbus.agents.core.schemas.events import RunStarted
 
 
 def round_since_origin(started: RunStarted, number: int) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from fedbus.agents.schemas.events import RoundFailed, RoundPlanned, RoundStarted, TaskAssigned
+from fedbus.agents.core.schemas.events import RoundFailed, RoundPlanned, RoundStarted, TaskAssigned
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.rounds.settings import SettingsConflictError
+from fedbus.agents.core.schemas.local_training import LocalMethods
+from fedbus.agents.core.schemas.run_config import FEDNOVA, SCAFFOLD, RunConfig
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
-from fedbus.agents.schemas.local_training import LocalMethods
-from fedbus.agents.schemas.run_config import FEDNOVA, SCAFFOLD, RunConfig
 from fedbus.artifacts.manifest import ArtifactManifest
 
 SHOWN_NAMES = 6

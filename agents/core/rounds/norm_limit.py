@@ -6,7 +6,7 @@ from functools import cached_property
 
 from fedbus.agents.core.learning.clipping import round_limit
 from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fedbus.agents.schemas.events import MAX_OPEN_RUNS, OpenRun, OpenRunsCheckpoint, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import MAX_OPEN_RUNS, OpenRun, OpenRunsCheckpoint, RunFinished, RunStarted
 from fedbus.bus.schemas.envelope import Stored
 
 SETTLE_EVERY = 50

@@ -15,7 +15,7 @@ from typing import Literal
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.state import PendingUpdate
-from fedbus.agents.schemas.events import PartialSumReady
+from fedbus.agents.core.schemas.events import PartialSumReady
 from fedbus.bus.schemas.values import Ref
 
 MIN_SUMS = 4

@@ -23,8 +23,8 @@ from fedbus.agents.core.rounds.stragglers import straggler_epochs, without_dropp
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.rounds.user_selection import BusyUsers, derived_seed, select_users
 from fedbus.agents.core.rounds.user_states import UserStates
-from fedbus.agents.schemas.counting import number_of
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import (
     FROM_IMAGES,
     ImagesLabelled,
     RoundFailed,
@@ -34,9 +34,9 @@ from fedbus.agents.schemas.events import (
     RunStarted,
     TaskAssigned,
 )
-from fedbus.agents.schemas.local_training import LocalMethods
-from fedbus.agents.schemas.run_config import SCAFFOLD, RunConfig, TaskSpec
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.local_training import LocalMethods
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig, TaskSpec
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,
     ModelPublished,

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Iterator
 
 from fedbus.agents.core.rounds.state import sequence_in
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     RoundClosed,
     RoundFailed,
     RoundPayload,
@@ -15,7 +15,7 @@ from fedbus.agents.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
 
 

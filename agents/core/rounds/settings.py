@@ -7,10 +7,10 @@ import math
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.learning.task_types import check_kind
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
+from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, FEDNOVA, SCAFFOLD, RunConfig, TrainingSpec
 from fedbus.agents.core.strategies.registry import create_strategy
-from fedbus.agents.schemas.asynchronous import AsynchronousSpec
-from fedbus.agents.schemas.counting import number_of
-from fedbus.agents.schemas.run_config import DEFAULT_KIND, FEDNOVA, SCAFFOLD, RunConfig, TrainingSpec
 from fedbus.bus.errors import FedbusError
 
 

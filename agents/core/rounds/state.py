@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
 
-from fedbus.agents.schemas.counting import number_of
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     MAX_EXTENSIONS,
     ModelPublished,
@@ -25,7 +25,7 @@ from fedbus.agents.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.run_config import QuorumSpec
+from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

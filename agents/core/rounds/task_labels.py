@@ -8,8 +8,8 @@ import numpy as np
 
 from fedbus.agents.core.rounds.attacks.backdoor import patched_examples
 from fedbus.agents.core.rounds.user_selection import derived_seed
-from fedbus.agents.schemas.events import ImagesLabelled, RunStarted
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
+from fedbus.agents.core.schemas.run_config import RunConfig
 
 
 def held_back(config: RunConfig, user: str, labels: Sequence[int | None]) -> frozenset[int]:

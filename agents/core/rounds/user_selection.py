@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 
 import numpy as np
 
-from fedbus.agents.schemas.events import RoundClosed, TaskAssigned, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundClosed, TaskAssigned, UpdateRejected, UpdateSubmitted
 from fedbus.bus.schemas.envelope import Stored
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from fedbus.agents.core.rounds.state import sequence_in
-from fedbus.agents.schemas.events import RoundClosed, RoundPlanned, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundClosed, RoundPlanned, UpdateRejected, UpdateSubmitted
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 

@@ -19,10 +19,10 @@ from __future__ import annotations
 import numpy as np
 from pydantic import Field
 
+from fedbus.agents.core.schemas.run_config import SCAFFOLD
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.scaled import ScaledParts
 from fedbus.agents.core.strategies.strategy import ONE_STEP, LocalWork, Parts, Step, Strategy
-from fedbus.agents.schemas.run_config import SCAFFOLD
 
 
 class UpdatesAndGradients:

@@ -13,10 +13,10 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import Any, get_args
 
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import best_json
 from fedbus.agents.core.views.round import RoundView, TaskState, TaskView
 from fedbus.agents.core.views.run import ClientView, LabelsView, RunView
-from fedbus.agents.schemas.results import Score
 
 Json = dict[str, Any]
 

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from fedbus.agents.schemas.events import ModelEvaluated
-from fedbus.agents.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.results import Halves, Score
 
 CLEARLY_WORSE = 0.01
 """Smallest difference in accuracy, a fraction of 1, that is worth a warning.

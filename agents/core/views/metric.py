@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from fedbus.agents.schemas.results import Score
-from fedbus.agents.schemas.run_config import DEFAULT_KIND, REGRESSION
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION
 
 
 class Metric(NamedTuple):

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from statistics import median
 
+from fedbus.agents.core.schemas.events import AGGREGATOR, DISPATCHER, EVALUATOR, LABELLER, RoundPayload
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.steps import STEPS, StepName, TimedStep, round_steps, task_steps
-from fedbus.agents.schemas.events import AGGREGATOR, DISPATCHER, EVALUATOR, LABELLER, RoundPayload
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import GATEWAY
 

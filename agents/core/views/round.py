@@ -14,7 +14,7 @@ from typing import Literal
 
 from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
 from fedbus.agents.core.rounds.state import Rejection, RoundState, attempt_of, is_attempt_of_stream
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     ModelEvaluated,
     ModelPublished,
@@ -29,7 +29,7 @@ from fedbus.agents.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.results import UpdateMetrics, UploadTimings
+from fedbus.agents.core.schemas.results import UpdateMetrics, UploadTimings
 from fedbus.bus.schemas.envelope import Stored
 
 TaskState = Literal["assigned", "working", "submitted", "accepted", "rejected", "stale"]

@@ -13,11 +13,8 @@ from datetime import datetime
 
 from fedbus.agents.core.rounds.asynchronous import round_state
 from fedbus.agents.core.rounds.router import RoundRouter
-from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
-from fedbus.agents.core.views.round import RoundView
-from fedbus.agents.core.views.status import RunPhase, RunStatus
-from fedbus.agents.schemas.engine_kinds import EngineKind
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.engine_kinds import EngineKind
+from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
@@ -29,8 +26,11 @@ from fedbus.agents.schemas.events import (
     RunStarted,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.results import Halves, Score
-from fedbus.agents.schemas.run_config import REGRESSION
+from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.run_config import REGRESSION
+from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
+from fedbus.agents.core.views.round import RoundView
+from fedbus.agents.core.views.status import RunPhase, RunStatus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 

@@ -6,9 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
-from fedbus.agents.core.views.steps import StepName, round_steps, task_steps
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
     RoundClosed,
@@ -17,6 +15,8 @@ from fedbus.agents.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
+from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
+from fedbus.agents.core.views.steps import StepName, round_steps, task_steps
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.traces import span_id, trace_id

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
-from fedbus.agents.schemas.events import ImagesLabelled, RoundPayload, RoundPlanned, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import ImagesLabelled, RoundPayload, RoundPlanned, RunFinished, RunStarted
 from fedbus.bus.schemas.payload import Payload
 
 RunStatus = Literal["waiting", "labelling", "running", "completed", "failed", "cancelled"]

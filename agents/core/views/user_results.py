@@ -26,7 +26,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
@@ -34,7 +34,7 @@ from fedbus.agents.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.run_config import REGRESSION
+from fedbus.agents.core.schemas.run_config import REGRESSION
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 

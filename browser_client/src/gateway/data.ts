@@ -65,7 +65,7 @@ export const dataList = record({
 });
 export type DataList = Checked<typeof dataList>;
 
-/** What the gateway has understood of prepared data. See agents/run_control/data_summary.py. */
+/** What the gateway has understood of prepared data. See agents/runtime/run_control/data_summary.py. */
 export const dataSummary = record({
   name: text(),
   kind: literal('images', 'vectors', 'windows', 'texts'),

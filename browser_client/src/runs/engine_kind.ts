@@ -1,6 +1,6 @@
 /**
  * Derive the kind of a client from the name of its training engine, such as `onnxruntime-training/1.19.2 native,
- * 1 thread`. The name begins with a library. Mirrors agents/schemas/engine_kinds.py.
+ * 1 thread`. The name begins with a library. Mirrors agents/core/schemas/engine_kinds.py.
  */
 
 export type EngineKind = 'browser' | 'native' | 'other';

@@ -71,7 +71,7 @@ export function settingsOf(start: RunStart | null): Flat {
 
 /**
  * Return whether clients train on all labelled examples, or only on the misclassified ones. Mirrors RunConfig.steps in
- * agents/schemas/run_config.py.
+ * agents/core/schemas/run_config.py.
  */
 export function trainsOnAll(start: RunStart | null): boolean {
   const settings = flatten(start?.config);

@@ -1,4 +1,4 @@
-/** The state of a sweep, which `fedbus sweep` writes. Mirrors agents/experiments/state_file.py. */
+/** The state of a sweep, which `fedbus sweep` writes. Mirrors agents/tools/experiments/state_file.py. */
 import {
   type Checked,
   flag,

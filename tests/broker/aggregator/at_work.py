@@ -15,7 +15,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.decoding import update_norm
 from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.schemas.events import AGGREGATOR, Heartbeat, ModelPublished, RunStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.events import AGGREGATOR, Heartbeat, ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.analysis.event_log_checks import rounds_of
-from fedbus.agents.analysis.replay import replay_run
-from fedbus.agents.analysis.verify import verify_run
-from fedbus.agents.run_control.run_setup import start_run
+from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted
 from fedbus.agents.runtime.crash_points import AGGREGATOR, SHARING
-from fedbus.agents.schemas.events import ModelPublished, RoundStarted
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.tools.analysis.event_log_checks import rounds_of
+from fedbus.agents.tools.analysis.replay import replay_run
+from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import needed

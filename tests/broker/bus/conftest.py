@@ -16,7 +16,7 @@ import pytest_asyncio
 from nats.aio.client import Client
 from nats.js import JetStreamContext
 
-from fedbus.agents.schemas.events import RoundFailed
+from fedbus.agents.core.schemas.events import RoundFailed
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server, find_nats_server
 from fedbus.bus.broker.topology import BUCKET

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.schemas.events import Heartbeat
+from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.schemas.events import ImagesLabelled, RoundFailed
+from fedbus.agents.core.schemas.events import ImagesLabelled, RoundFailed
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, MalformedEventError, ObjectCorruptError, ObjectMissingError

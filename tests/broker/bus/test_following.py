@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from fedbus.agents.schemas.events import Heartbeat, Progress, RoundFailed
+from fedbus.agents.core.schemas.events import Heartbeat, Progress, RoundFailed
 from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings

@@ -17,8 +17,7 @@ from nats.js import JetStreamContext
 from nats.js.errors import ServerError
 from typer.testing import CliRunner
 
-from fedbus.agents.cli.main import app
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
     RoundPlanned,
@@ -26,9 +25,10 @@ from fedbus.agents.schemas.events import (
     RunFinished,
     RunStarted,
 )
-from fedbus.agents.schemas.results import Score
-from fedbus.agents.schemas.run_config import TaskSpec
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.labels.labels import MAX_DATA_BYTES, MAX_DROPPED, fitting
-from fedbus.agents.schemas import events, results
-from fedbus.agents.schemas.attacks import MAX_ATTACKERS
-from fedbus.agents.schemas.run_config import AugmentationSpec, LabellingSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas import events, results
+from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
+from fedbus.agents.core.schemas.run_config import AugmentationSpec, LabellingSpec, RunConfig, TrainingSpec
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
 from fedbus.bus.schemas.payload import Payload, payloads

@@ -11,8 +11,8 @@ import pytest
 from nats.aio.client import Client
 from pydantic import SecretStr
 
+from fedbus.agents.core.schemas.events import ROLES, Heartbeat, ImagesLabelled, Progress, RoundStarted
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import ROLES, Heartbeat, ImagesLabelled, Progress, RoundStarted
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix

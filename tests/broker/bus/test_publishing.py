@@ -6,7 +6,7 @@ import pytest
 from nats.js import JetStreamContext
 from nats.js.errors import APIError
 
-from fedbus.agents.schemas.events import ImagesLabelled, RoundClosed, RoundStarted
+from fedbus.agents.core.schemas.events import ImagesLabelled, RoundClosed, RoundStarted
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.broker.topology import STREAMS, ensure_topology
 from fedbus.bus.client import Bus, Published

@@ -12,7 +12,7 @@ import pytest
 from nats.js import JetStreamContext
 from nats.js.errors import NotFoundError
 
-from fedbus.agents.schemas.events import RoundFailed
+from fedbus.agents.core.schemas.events import RoundFailed
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.subjects import event_subject, events_of, events_of_type

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from nats.js import JetStreamContext
 
-from fedbus.agents.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.topology import DLQ_STREAM
@@ -222,7 +222,7 @@ async def test_the_count_by_subjects_equals_the_length_of_the_list(bus: Bus) -> 
 WORKER = """
 import asyncio, sys
 from pathlib import Path
-import fedbus.agents.schemas.events
+import fedbus.agents.core.schemas.events
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import events_of
@@ -371,7 +371,7 @@ async def fedbus(nats: EmbeddedServer, *arguments: str) -> tuple[int, str]:
     environment = {**os.environ, "NATS_URL": nats.url, "NATS_TOKEN": nats.token, "COLUMNS": "200"}
     process = await asyncio.create_subprocess_exec(
         sys.executable,
-        *("-m", "fedbus.agents.cli", *arguments),
+        *("-m", "fedbus.agents.tools.cli", *arguments),
         env=environment,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,

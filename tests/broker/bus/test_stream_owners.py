@@ -12,8 +12,8 @@ from nats.js import JetStreamContext
 from nats.js.api import StreamConfig
 from pydantic import SecretStr
 
-from fedbus.agents.cli.nats_config import ACCOUNT_CONFIG, write_logins
-from fedbus.agents.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.tools.cli.nats_config import ACCOUNT_CONFIG, write_logins
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import MARK, STREAMS
 from fedbus.bus.client import Bus

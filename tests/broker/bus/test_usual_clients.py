@@ -8,7 +8,7 @@ import pytest_asyncio
 from nats.js import JetStreamContext
 from nats.js.api import AckPolicy, ConsumerConfig
 
-from fedbus.agents.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.analysis.verify import verify_runs
-from fedbus.agents.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.tools.analysis.verify import verify_runs
 from fedbus.bus.broker.cluster import embedded_cluster, places, store_of
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM

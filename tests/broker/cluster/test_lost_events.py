@@ -10,13 +10,13 @@ from pathlib import Path
 import httpx
 import pytest
 
+from fedbus.agents.core.schemas.events import ImagesLabelled, RoundStarted, RunFinished, RunStarted, TaskAssigned
 from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller import service as labeller
-from fedbus.agents.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import ImagesLabelled, RoundStarted, RunFinished, RunStarted, TaskAssigned
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
@@ -125,7 +125,7 @@ async def command(server: EmbeddedServer, *arguments: str) -> str:
     settings = server.settings
     assert settings.token is not None
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.agents.cli", *arguments),
+        *(sys.executable, "-m", "fedbus.agents.tools.cli", *arguments),
         env={**os.environ, "NATS_URL": settings.url, "NATS_TOKEN": settings.token.get_secret_value(), "COLUMNS": "200"},
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,

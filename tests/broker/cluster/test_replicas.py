@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from fedbus.agents.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.cluster import EmbeddedCluster
 from fedbus.bus.broker.topology import OBJECT_STREAM, STREAMS, TOKEN_STREAM
 from fedbus.bus.client import Bus

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 import numpy as np
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.evaluator.service import serve
-from fedbus.agents.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type

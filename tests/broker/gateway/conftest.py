@@ -30,12 +30,12 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted, TaskAssigned
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.schemas.events import RoundPlanned, RunStarted, TaskAssigned
-from fedbus.agents.schemas.results import UpdateMetrics
-from fedbus.agents.schemas.run_config import QuorumSpec, RunConfig
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import Payload

@@ -18,8 +18,8 @@ import pytest
 import pytest_asyncio
 from PIL import Image
 
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.schemas.events import RunStarted
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.dataset import load_dataset

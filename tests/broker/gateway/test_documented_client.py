@@ -18,17 +18,17 @@ import pytest
 import websockets
 
 from fedbus.agents.core.learning.decoding import decode_update
-from fedbus.agents.gateway.service import running_gateway
-from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.run_control.run_setup import start_run
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundStarted,
     TaskAssigned,
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.schemas.local_training import StragglerSpec
+from fedbus.agents.core.schemas.local_training import StragglerSpec
+from fedbus.agents.gateway.service import running_gateway
+from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from tests.broker.agents_at_work import events, of, running, small, until_event, until_events

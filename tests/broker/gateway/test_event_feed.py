@@ -8,7 +8,7 @@ import json
 import httpx
 import pytest
 
-from fedbus.agents.schemas.events import Progress, RoundStarted
+from fedbus.agents.core.schemas.events import Progress, RoundStarted
 from tests.broker.gateway.conftest import Gateway, feed
 from tests.conftest import wait_for
 

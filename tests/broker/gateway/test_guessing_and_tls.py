@@ -11,7 +11,6 @@ from typing import cast
 import httpx
 import pytest
 
-from fedbus.agents.cli.clients import ask_for_clients
 from fedbus.agents.client.address import Address, AuthorityUnusableError, GatewayUnreachableError
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
@@ -21,6 +20,7 @@ from fedbus.agents.gateway.service import TlsFilesError, running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.tasks import background
+from fedbus.agents.tools.cli.clients import ask_for_clients
 from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import Role, TokenRecord, new_token

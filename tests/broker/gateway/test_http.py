@@ -13,9 +13,9 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.gateway.service import running_gateway
-from fedbus.agents.schemas.events import RoundStarted, RunFinished, TaskAssigned
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import HostUnusableError, PortTakenError
 from fedbus.bus.objects.bucket import meta_subject

@@ -20,7 +20,7 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_chunk,
 )
 from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import METRICS, Gateway, Talk, decided, serving, talking
 from tests.broker.gateway.hostile import KINDS, Kind, attacked

@@ -11,10 +11,10 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.analysis.replay import find_object
 from fedbus.agents.client.address import Address
 from fedbus.agents.client.objects import ClientObjects
-from fedbus.agents.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.tools.analysis.replay import find_object
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from transformers import PreTrainedModel
 
-from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.agents.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import load_dataset
 from tests.broker.gateway.conftest import JOIN, granted, reading, serving

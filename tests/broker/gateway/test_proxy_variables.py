@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.cli.clients import address_of, ask_for_clients, reach
 from fedbus.agents.client.address import Address
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.tasks import background
+from fedbus.agents.tools.cli.clients import address_of, ask_for_clients, reach
 from tests.broker.gateway.conftest import Gateway, granted
 from tests.conftest import wait_for
 from tests.unit.agents.client.test_verdicts import ImmediateTrainer

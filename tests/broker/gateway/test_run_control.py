@@ -10,13 +10,13 @@ import httpx
 import pytest
 import pytest_asyncio
 
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
 from fedbus.agents.gateway.request_body import MAX_BODY
 from fedbus.agents.gateway.run_control import reachable
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.run_control.form_fields import fields
-from fedbus.agents.run_control.settings_form import as_command, read_form
-from fedbus.agents.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
+from fedbus.agents.runtime.run_control.form_fields import fields
+from fedbus.agents.runtime.run_control.settings_form import as_command, read_form
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
@@ -202,8 +202,8 @@ async def test_an_update_from_a_clients_own_examples_is_accepted_without_predict
 def test_the_command_for_a_form_starts_the_same_run(monkeypatch: pytest.MonkeyPatch) -> None:
     from typer.testing import CliRunner
 
-    from fedbus.agents.cli import runs
-    from fedbus.agents.cli.main import app
+    from fedbus.agents.tools.cli import runs
+    from fedbus.agents.tools.cli.main import app
 
     started: list[Any] = []
 

@@ -23,7 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadBegin,
     UploadRejected,
 )
-from fedbus.agents.schemas.events import RoundClosed, RoundFailed, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed, UpdateRejected, UpdateSubmitted
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import PARAMETERS, Gateway, Talk, decided, serving, talking, update
 from tests.conftest import wait_for

@@ -28,8 +28,8 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadRejected,
     encode_chunk,
 )
-from fedbus.agents.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
-from fedbus.agents.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import METRICS, PARAMETERS, Gateway, Talk, serving, talking, update
 from tests.builders import config

@@ -29,7 +29,7 @@ from fedbus.agents.core.client_protocol.messages import (
     parse_server_messages,
 )
 from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.schemas.events import UpdateSubmitted
+from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import METRICS, Gateway, Talk, serving, talking
 

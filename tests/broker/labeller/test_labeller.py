@@ -13,17 +13,17 @@ import pytest
 
 from fedbus.agents.core.labels.label_file import LabelFile, match_answers
 from fedbus.agents.core.labels.sources import image_digest, simulated_labels
+from fedbus.agents.core.schemas.events import Heartbeat, ImagesLabelled, RunFinished, RunStarted
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.labeller import service
 from fedbus.agents.labeller.label_file import write_label_file
 from fedbus.agents.labeller.service import serve
-from fedbus.agents.run_control.run_setup import DataMismatchError, RunSources, start_run, start_run_again
-from fedbus.agents.run_control.site_setup import make_site
 from fedbus.agents.runtime import process
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, start_run, start_run_again
+from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import Heartbeat, ImagesLabelled, RunFinished, RunStarted
-from fedbus.agents.schemas.run_config import LabellingSpec
-from fedbus.agents.schemas.run_dataset import RunDataset
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type

@@ -10,10 +10,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import pytest_asyncio
 
+from fedbus.agents.core.schemas.events import Payload, RoundFailed, RoundStarted
 from fedbus.agents.runtime.event_loop import Follower
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import Payload, RoundFailed, RoundStarted
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored

@@ -9,12 +9,12 @@ import pytest
 import pytest_asyncio
 
 from fedbus.agents.core.rounds.open_runs_checkpoint import SETTLE_EVERY
+from fedbus.agents.core.schemas.events import OpenRun, OpenRunsCheckpoint, RoundStarted, RunFinished
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher
-from fedbus.agents.run_control.run_commands import RunNameTakenError, check_free
+from fedbus.agents.runtime.run_control.run_commands import RunNameTakenError, check_free
 from fedbus.agents.runtime.start_position import StartPosition, find_start_position, run_boundaries
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import OpenRun, OpenRunsCheckpoint, RoundStarted, RunFinished
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import Payload

@@ -8,7 +8,7 @@ import re
 import pytest
 
 import fedbus.agents
-from fedbus.agents.schemas.events import Payload
+from fedbus.agents.core.schemas.events import Payload
 from fedbus.bus.schemas.payload import payload_of
 
 OVERVIEW = fedbus.agents.__doc__ or ""

@@ -14,7 +14,7 @@ import torch
 from numpy.typing import NDArray
 from transformers import AutoModelForImageClassification, ViTForImageClassification, ViTImageProcessor
 
-from fedbus.agents.analysis.load_exported_model import open_exported
+from fedbus.agents.tools.analysis.load_exported_model import open_exported
 from fedbus.artifacts.base_model import BaseModel, load_base
 from fedbus.artifacts.build import build_artifacts
 from fedbus.artifacts.errors import ModelExportError

@@ -14,7 +14,7 @@ from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths
 from fedbus.artifacts.ort_training import NativeTrainer
 from tests.builders import assigned
-from tests.unit.agents.analysis.test_event_log_checks import SPEC
+from tests.unit.agents.tools.analysis.test_event_log_checks import SPEC
 from tests.unit.artifacts.conftest import Built
 
 Build = Callable[..., Built]

@@ -16,8 +16,8 @@ from benchmarks.peers.table import Result, disagreement, ratios, result_of
 from benchmarks.peers.task import Rounds, Task
 from benchmarks.peers.workloads import WORKLOADS, cohort, prepare
 from fedbus.agents.core.rounds.plan import RunState
-from fedbus.agents.schemas.events import ModelEvaluated, ModelPublished, Payload, RoundStarted
-from fedbus.agents.schemas.results import Score
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, Payload, RoundStarted
+from fedbus.agents.core.schemas.results import Score
 from tests.builders import config, ref_of, run_started
 from tests.conftest import wait_for
 

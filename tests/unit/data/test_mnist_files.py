@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import IdxError, PreparationError
 from fedbus.data.mnist_files import read_mnist

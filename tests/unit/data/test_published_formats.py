@@ -16,7 +16,7 @@ import pytest
 from scipy.io import savemat
 
 import fedbus
-from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
 from fedbus.data import array_files
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, SourceMissingError, TableError

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from fedbus.agents.labeller.label_file import read_answers
-from fedbus.agents.run_control.run_file import read_toml
+from fedbus.agents.runtime.run_control.run_file import read_toml
 from fedbus.data.class_names import read_class_names
 
 

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.run_control.data_defaults import users_in, without_held_out
-from fedbus.agents.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_defaults import users_in, without_held_out
+from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.source_options import SourceOptions

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 import yaml
 
-from fedbus.agents.cli.nats_config import CONFIG, write_logins
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime import process as shell
-from fedbus.agents.system import AGENTS, processes
+from fedbus.agents.tools.cli.nats_config import CONFIG, write_logins
+from fedbus.agents.tools.system import AGENTS, processes
 from fedbus.bus.broker.server import STOP_S, find_nats_server
 from fedbus.bus.schemas.payload import SITE
 

@@ -13,11 +13,11 @@ import pytest
 import typer.main
 from typer.testing import CliRunner
 
-from fedbus.agents.cli.main import app
-from fedbus.agents.cli.options import ARTIFACTS
-from fedbus.agents.cli.run_config_options import make_config
-from fedbus.agents.run_control.run_file import RunFileError, read_run_file
+from fedbus.agents.runtime.run_control.run_file import RunFileError, read_run_file
 from fedbus.agents.runtime.settings import settings_classes, variables
+from fedbus.agents.tools.cli.main import app
+from fedbus.agents.tools.cli.options import ARTIFACTS
+from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.bus.recording.files import Recording
 
 ROOT = Path(__file__).parents[3]
@@ -189,7 +189,7 @@ def test_an_earlier_command_runs_with_a_warning_of_one_line() -> None:
     )
     assert done.returncode == 0
     (warning,) = done.stderr.splitlines()
-    assert warning.endswith("python -m bus.asyncapi is deprecated, use python -m fedbus.agents.schemas")
+    assert warning.endswith("python -m bus.asyncapi is deprecated, use python -m fedbus.agents.core.schemas")
 
 
 def test_the_replay_test_of_an_earlier_readme_passes_with_a_warning(recorded_run: Recording) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import get_args
 
 from fedbus.agents.core.client_protocol.error_codes import ERRORS, REJECTIONS
-from fedbus.agents.schemas.events import RejectionCode
+from fedbus.agents.core.schemas.events import RejectionCode
 from tests.unit.docs.sources import nodes_of
 
 ROOT = Path(__file__).parents[3]

@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from fedbus.agents.runtime.settings import settings_classes, variables
-from fedbus.agents.system import AGENTS
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.schemas.payload import roles
 
 DOCKER = Path(__file__).parents[3] / "docker"

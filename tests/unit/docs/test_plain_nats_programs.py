@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
+from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.runtime.connection import InstanceInfo, shared_connection
-from fedbus.agents.schemas.events import RoundStarted
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import OPERATOR

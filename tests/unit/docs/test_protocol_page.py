@@ -12,7 +12,7 @@ from typing import get_args
 
 from fedbus.agents.core.client_protocol import error_codes
 from fedbus.agents.core.client_protocol.error_codes import CLOSE_REASONS, ERRORS, REJECTIONS, CloseReason
-from fedbus.agents.schemas.events import RejectionCode
+from fedbus.agents.core.schemas.events import RejectionCode
 from tests.unit.docs.sources import nodes_of
 
 ROOT = Path(__file__).parents[3]

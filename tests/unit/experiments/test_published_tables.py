@@ -10,7 +10,7 @@ import pytest
 
 from experiments import half_contrast
 from experiments.synthetic import generate
-from fedbus.agents.experiments.sweep_file import sweep_of
+from fedbus.agents.tools.experiments.sweep_file import sweep_of
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import USERS
 from fedbus.data.partition import partition

@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.experiments.cross_validation import plan_folds
-from fedbus.agents.run_control.data_defaults import users_in
-from fedbus.agents.run_control.run_file import RunFile
-from fedbus.agents.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.data_defaults import users_in
+from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.tools.experiments.cross_validation import plan_folds
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.run_settings import WrongArgumentError, file_of_arguments, with_sources

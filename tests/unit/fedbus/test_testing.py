@@ -11,7 +11,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.rounds.user_selection import select_users
-from fedbus.agents.simulation.restarts import AGENTS
+from fedbus.agents.tools.simulation.restarts import AGENTS
 from fedbus.strategies import RunningMean, Step, Strategy
 from fedbus.testing import START, Device, Trial, crash, go_offline, lose_update, simulate, slow_down
 

@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.augment import augment
 from fedbus.agents.core.learning.classification import NO_INPUTS, Classification
 from fedbus.agents.core.learning.interfaces import Batch, Copies, DecodedDataset
-from fedbus.agents.schemas.events import FROM_IMAGES, TaskAssigned
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
+from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.data.errors import UserDatasetError

@@ -11,7 +11,7 @@ from fedbus.agents.core.learning.halves import scores_of_halves
 from fedbus.agents.core.learning.ranges import range_indices
 from fedbus.agents.core.learning.scores import MAX_LOSS, Fit, ModelScores, scores_of_counts
 from fedbus.agents.core.learning.task_types.vectors import Vectors
-from fedbus.agents.schemas.results import Score
+from fedbus.agents.core.schemas.results import Score
 from fedbus.artifacts.model_specs import ModelFacts, QuantitySpec, VectorSpec
 from fedbus.artifacts.quantities import standardised_estimates, standardised_levels
 from fedbus.data.errors import UserDatasetError

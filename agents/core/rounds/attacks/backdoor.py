@@ -11,8 +11,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.rounds.user_selection import derived_seed
-from fedbus.agents.schemas.attacks import AttackSpec
-from fedbus.agents.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.run_config import RunConfig
 
 PATCHED = 0.5
 """Default fraction of a hostile user's images with the patch. The others keep the model accurate."""

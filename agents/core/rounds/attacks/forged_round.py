@@ -18,6 +18,7 @@ from fedbus.agents.core.learning.clipping import clip_factor, round_limit
 from fedbus.agents.core.rounds.attacks.forging import forged_blocks
 from fedbus.agents.core.rounds.forked_rounds import round_since_origin
 from fedbus.agents.core.rounds.user_selection import derived_seed
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.registry import AnyStrategy
 from fedbus.agents.core.strategies.strategy import (
@@ -29,7 +30,6 @@ from fedbus.agents.core.strategies.strategy import (
     StrategyFailedError,
     needs_work,
 )
-from fedbus.agents.schemas.events import RunStarted
 from fedbus.bus.errors import FedbusError
 
 

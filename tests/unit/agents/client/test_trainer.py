@@ -18,9 +18,9 @@ from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.decoding import decode_update
 from fedbus.agents.core.learning.encodings import NonFiniteUpdateError
 from fedbus.agents.core.learning.task_types import TaskKindUnknownError
-from fedbus.agents.engines import EngineUnavailableError, EngineUnknownError
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.runtime.engines import EngineUnavailableError, EngineUnknownError
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
@@ -195,7 +195,7 @@ def test_an_unknown_engine_is_refused_before_there_is_a_task(objects: Objects) -
     "command",
     [
         ["fedbus.agents.client", "--engine", "quick"],
-        ["fedbus.agents.cli", "client", "--native", "1", "--engine", "quick"],
+        ["fedbus.agents.tools.cli", "client", "--native", "1", "--engine", "quick"],
     ],
 )
 def test_a_client_with_an_unknown_engine_exits_with_the_error_code(command: list[str], tmp_path: Path) -> None:

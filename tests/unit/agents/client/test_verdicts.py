@@ -11,9 +11,9 @@ from fedbus.agents.client.address import Address
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Finished, Progress
 from fedbus.agents.core.client_protocol.messages import Assignment, UploadRejected, Welcome, parse_whole
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.runtime.tasks import background
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.results import UpdateMetrics
 from tests.builders import assigned
 from tests.conftest import wait_for
 

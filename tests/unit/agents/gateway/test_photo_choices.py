@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
 from fedbus.agents.gateway.photo_choices import LABELLER_OPTION, MODEL_OPTION, TRUTH, choose
-from fedbus.agents.run_control.data_summary import SMALL
-from fedbus.agents.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.agents.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.runtime.run_control.data_summary import SMALL
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.data.errors import QuestionError
 
 CLASSIFIER = f"model:{EXAMPLE_MODEL}"

@@ -10,15 +10,15 @@ import pytest
 from pydantic import SecretStr
 
 from fedbus.agents.core.learning.augment import default_augmentation
+from fedbus.agents.core.schemas.events import ImagesLabelled, RunFinished, RunStarted
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.run_control.run_commands import RunNameTakenError, begin_run, cancel_run
-from fedbus.agents.run_control.run_file import RunObjects
-from fedbus.agents.run_control.run_setup import RunSources
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.schemas.events import ImagesLabelled, RunFinished, RunStarted
-from fedbus.agents.schemas.run_config import LabellingSpec, RunConfig, TrainingSpec
-from fedbus.agents.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.run_control.run_commands import RunNameTakenError, begin_run, cancel_run
+from fedbus.agents.runtime.run_control.run_file import RunObjects
+from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.labels.errors import LabellingError
+from fedbus.agents.core.schemas.run_config import DEFAULT_LABEL_MODEL, LabellingSpec
 from fedbus.agents.labeller.models import UNKNOWN_MODEL, read_models
-from fedbus.agents.schemas.run_config import DEFAULT_LABEL_MODEL, LabellingSpec
 
 TODAY = date(2026, 12, 21)
 

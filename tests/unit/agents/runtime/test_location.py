@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
-from fedbus.agents.run_control.run_setup import DataMismatchError, RunSources, read_sources
-from fedbus.agents.run_control.site_setup import make_site
+from fedbus.agents.core.schemas.site_users import SiteName
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.location import SITE_FILE, TRUTH_FILE, Location, SiteUnknownError, read_site
-from fedbus.agents.schemas.site_users import SiteName
+from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, read_sources
+from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.bus.broker.leaf import HubAddressError, hub_url, hub_urls
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.cli.main import LOGIN_VARIABLES
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime import settings as module
 from fedbus.agents.runtime.settings import SettingsError, check_environment, variables, warn_of_misspelled
 from fedbus.agents.runtime.settings import settings_classes as classes
+from fedbus.agents.tools.cli.main import LOGIN_VARIABLES
 from fedbus.bus.broker.settings import BusSettings
 
 RIGHT_NAMES = {

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedbus.agents.schemas.events import RoundFailed
+from fedbus.agents.core.schemas.events import RoundFailed
 from fedbus.bus.interface import CaughtUp
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.learning.scores import MAX_LOSS
-from fedbus.agents.schemas.events import ModelEvaluated
-from fedbus.agents.schemas.results import LARGEST_LOSS
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.results import LARGEST_LOSS
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.recording import formats
 from fedbus.bus.recording.files import load_recording

@@ -1,4 +1,4 @@
-import fedbus.agents.schemas.events  # noqa: F401 - declares messages to describe
+import fedbus.agents.core.schemas.events  # noqa: F401 - declares messages to describe
 from fedbus.bus.schemas.asyncapi import document
 
 

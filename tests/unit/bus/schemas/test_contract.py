@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.agents.schemas.events import RoundFailed
+from fedbus.agents.core.schemas.events import RoundFailed
 from fedbus.bus.errors import MalformedEventError, MalformedSubjectError
 from fedbus.bus.schemas.envelope import new_event, parse_event
 from fedbus.bus.schemas.subjects import event_subject, parse_event_subject, valid_token

@@ -15,8 +15,8 @@ from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import Assignment, Hello, Ready, UploadBegin, UploadCommit
-from fedbus.agents.schemas.events import Payload
-from fedbus.agents.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.events import Payload
+from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Frozen
 from tests.builders import Stream, assigned, config, planned, run_started

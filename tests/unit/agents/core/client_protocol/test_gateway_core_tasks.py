@@ -20,7 +20,7 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.client_protocol.task_deadlines import BACKUP_FACTOR, FIRST_BACKUP_S, FIRST_SHARE, MIN_BACKUP_S
 from fedbus.agents.core.client_protocol.task_scheduler import IDLE_S
-from fedbus.agents.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.schemas.envelope import Stored
 from tests.builders import RUN, submitted
 from tests.unit.agents.core.client_protocol.conftest import DEADLINE_S, LATER, LIMITS, NOW, Delivery, Driver

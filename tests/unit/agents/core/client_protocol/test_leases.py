@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.client_protocol.leases import REMEMBERED, Lease, LeaseRecord, LeaseTable
-from fedbus.agents.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.events import TaskAssigned
 from tests.builders import ANY_REF
 
 

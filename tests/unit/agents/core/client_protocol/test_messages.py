@@ -20,7 +20,7 @@ from fedbus.agents.core.client_protocol.messages import (
     parse_server_messages,
     parse_whole,
 )
-from fedbus.agents.schemas.results import LARGEST_COUNT, LARGEST_FLOAT, LONGEST_S, MAX_LOSSES, UpdateMetrics
+from fedbus.agents.core.schemas.results import LARGEST_COUNT, LARGEST_FLOAT, LONGEST_S, MAX_LOSSES, UpdateMetrics
 from fedbus.bus.schemas.values import MAX_CLASSES, MAX_IMAGES_PER_USER
 from tests.builders import assigned
 

@@ -22,7 +22,7 @@ from fedbus.agents.core.client_protocol.upload_rules import (
 )
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.learning.magnitudes import value_bound
-from fedbus.agents.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.results import UpdateMetrics
 from tests.builders import config
 
 LABELS = (1, None, 0)

@@ -10,16 +10,16 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from fedbus.agents.analysis.report.build import build_report
-from fedbus.agents.analysis.report.write import write_report
 from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
 from fedbus.agents.core.learning.scores import ClassScores, EvaluationDetails
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.schemas.events import ModelEvaluated
+from fedbus.agents.tools.analysis.report.build import build_report
+from fedbus.agents.tools.analysis.report.write import write_report
 from fedbus.bus.recording.files import load_recording
 from tests.conftest import SMALL_RUN
 from tests.imagenet_names import imagenet_like_names
-from tests.unit.agents.analysis.report.runs import a_run
+from tests.unit.agents.tools.analysis.report.runs import a_run
 
 
 def scores(classes: int, images: int, seed: int = 0) -> ClassScores:

@@ -19,8 +19,8 @@ from fedbus.agents.core.learning.local_method import UserVectors
 from fedbus.agents.core.learning.run_tasks import run_tasks
 from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.build import build_artifacts
 from fedbus.artifacts.declared_inputs import Images
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY

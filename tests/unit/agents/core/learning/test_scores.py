@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.agents.analysis.compare import compare
 from fedbus.agents.core.learning.scores import MAX_LOSS, losses, scores, scores_of_counts
 from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.tools.analysis.compare import compare
 from tests.unit.agents.core.learning.models import GREY
 
 LABELS = np.array([0, 1, 2, 2], np.int64)

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.learning.selection import ExampleCounts, account, choose, shuffled_batches, steps_taken
-from fedbus.agents.schemas.run_config import Steps
+from fedbus.agents.core.schemas.run_config import Steps
 
 LABELS = (0, 2, None, 1, 2)
 

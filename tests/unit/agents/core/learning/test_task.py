@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, TaskProgress, TaskResult, run_task, spread
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.schemas.events import TaskAssigned
-from fedbus.agents.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.bus.schemas.values import Ref
 from tests.unit.agents.core.learning.models import GREY

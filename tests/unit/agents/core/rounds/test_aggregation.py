@@ -16,9 +16,9 @@ from fedbus.agents.core.learning.clipping import clip_factor, median_limit
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.magnitudes import value_bound
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
+from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError, StrategyFailedError, attributed_to_strategy
-from fedbus.agents.schemas.events import RoundClosed, RoundFailed
-from fedbus.agents.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 from tests.builders import (
     BASE,

@@ -9,9 +9,9 @@ import pytest
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.rounds.method_checks import check_methods
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
+from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
+from fedbus.agents.core.schemas.run_config import RunConfig, TrainingSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.schemas.asynchronous import AsynchronousSpec
-from fedbus.agents.schemas.run_config import RunConfig, TrainingSpec
 from fedbus.artifacts.manifest import load_manifest
 
 MANIFEST = load_manifest(DEFAULT_ARTIFACTS, verify=False)

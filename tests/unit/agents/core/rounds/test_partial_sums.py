@@ -6,7 +6,7 @@ import pytest
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.partial_sums import MIN_SUMS, SplitRound, select_aggregators
-from fedbus.agents.schemas.events import RoundPlanned
+from fedbus.agents.core.schemas.events import RoundPlanned
 from tests.builders import BASE_REF, START, Stream, config, planned, run_started
 
 MIN_PART = 2 * MIN_SUMS

@@ -6,7 +6,7 @@ import pytest
 
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, PublishEvent, ReadDataset
 from fedbus.agents.core.rounds.plan import RunState, learning_rate_of, quorum_of, task_spec
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,
     ModelPublished,
@@ -15,8 +15,8 @@ from fedbus.agents.schemas.events import (
     RoundStarted,
     RunFinished,
 )
-from fedbus.agents.schemas.results import Score
-from fedbus.agents.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import (
     ANY_REF,

@@ -10,8 +10,8 @@ from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
 from fedbus.agents.core.rounds.plan import PlanRound, task_spec
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings, with_defaults
-from fedbus.agents.schemas.events import RoundStarted
-from fedbus.agents.schemas.run_config import DEFAULT_KIND, LabellingSpec, RunConfig, Steps, TrainingSpec
+from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, LabellingSpec, RunConfig, Steps, TrainingSpec
 from tests.builders import BASE_REF, RUN, run_started
 
 

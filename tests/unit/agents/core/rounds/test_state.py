@@ -8,14 +8,14 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState
-from fedbus.agents.schemas.events import (
+from fedbus.agents.core.schemas.events import (
     MAX_EXTENSIONS,
     RoundClosed,
     RoundExtended,
     RoundFailed,
     UpdateRejected,
 )
-from fedbus.agents.schemas.run_config import QuorumSpec
+from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import ANY_REF, RUN, START, Stream, assigned, planned, submitted
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.rounds.task_labels import held_back, with_task_labels
-from fedbus.agents.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.attacks import AttackSpec
 from tests.builders import config, labelled, run_started
 
 

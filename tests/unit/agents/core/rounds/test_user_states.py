@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.rounds.state import attempt_of
 from fedbus.agents.core.rounds.user_states import UserStates
-from fedbus.agents.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import RUN, Stream, planned, ref_of, submitted
 

@@ -22,12 +22,12 @@ from fedbus.agents.core.learning.local_steps import StepCorrection
 from fedbus.agents.core.learning.magnitudes import NonFiniteUpdateError
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.server_update import AggregatedModel
+from fedbus.agents.core.schemas.run_config import RunConfig, TaskSpec
 from fedbus.agents.core.strategies import accumulators
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.median import median_of
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import LocalWork, Step
-from fedbus.agents.schemas.run_config import RunConfig, TaskSpec
 from fedbus.bus.errors import ObjectCorruptError
 from tests.builders import (
     ANY_REF,

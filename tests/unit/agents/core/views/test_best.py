@@ -7,9 +7,9 @@ import random
 import pytest
 
 from fedbus.agents.core.client_protocol.run_list import RunList
+from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_json, best_round, choice_note, is_clearly_worse
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.schemas.results import Halves, Score
 from tests.builders import RUN, Stream, config, run_started
 from tests.vectors.run_views import evaluated
 

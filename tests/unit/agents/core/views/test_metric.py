@@ -6,15 +6,15 @@ import io
 
 from rich.console import Console
 
-from fedbus.agents.analysis.report import build_report, summary_table
-from fedbus.agents.analysis.tables import round_rows, table_of
-from fedbus.agents.cli.event_lines import log_line
-from fedbus.agents.cli.run_list import ListedRun, best_model, update_summaries
-from fedbus.agents.cli.watch_view import RunPicture
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.metric import list_heading
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.exports.exporter import round_metrics
-from fedbus.agents.schemas.results import Score
+from fedbus.agents.tools.analysis.report import build_report, summary_table
+from fedbus.agents.tools.analysis.tables import round_rows, table_of
+from fedbus.agents.tools.cli.event_lines import log_line
+from fedbus.agents.tools.cli.run_list import ListedRun, best_model, update_summaries
+from fedbus.agents.tools.cli.watch_view import RunPicture
+from fedbus.agents.tools.exports.exporter import round_metrics
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.results import report_of
 from tests.builders import RUN, START, config, planned, run_started

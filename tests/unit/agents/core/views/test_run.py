@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedbus.agents.cli.run_list import update_summaries
 from fedbus.agents.core.client_protocol.run_list import RunList
+from fedbus.agents.core.schemas.events import Progress, RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.agents.core.views.as_json import round_json, run_json, tasks_json
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import LATEST, RunView
-from fedbus.agents.schemas.events import Progress, RoundStarted, RunFinished, UpdateSubmitted
+from fedbus.agents.tools.cli.run_list import update_summaries
 from fedbus.bus.recording.files import Recording
 from tests.builders import RUN, START, assigned, config, labelled, planned, run_started
 from tests.vectors.run_views import (

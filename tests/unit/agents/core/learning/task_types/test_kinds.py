@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.interfaces import Copies
 from fedbus.agents.core.learning.task_types import TaskKindUnknownError, check_kind, kinds, open_kind
-from fedbus.agents.schemas.events import FROM_IMAGES, TaskAssigned
-from fedbus.agents.schemas.run_config import DEFAULT_KIND, RunConfig, TaskSpec, TrainingSpec
+from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, RunConfig, TaskSpec, TrainingSpec
 from fedbus.artifacts.manifest import DEFAULT_KIND as KIND_OF_OLD_MANIFESTS
 from fedbus.artifacts.model_specs import ModelFacts
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values

@@ -7,7 +7,7 @@ import pytest
 
 from fedbus.agents.core.rounds.attacks.backdoor import patched_examples, with_patch
 from fedbus.agents.core.rounds.task_labels import with_task_labels
-from fedbus.agents.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.attacks import AttackSpec
 from tests.builders import config, labelled, run_started
 
 

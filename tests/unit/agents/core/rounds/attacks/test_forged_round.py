@@ -10,10 +10,10 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.attacks.forged_round import under_attack
+from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.events import RoundClosed
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step, StrategyFailedError
-from fedbus.agents.schemas.attacks import AttackSpec
-from fedbus.agents.schemas.events import RoundClosed
 from tests.builders import BASE, BASE_REF, Stream, assigned, config, planned, run_started, submitted
 
 DELTAS = [

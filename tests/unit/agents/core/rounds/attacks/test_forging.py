@@ -10,9 +10,9 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.rounds.attacks.against_krum import largest_step
 from fedbus.agents.core.rounds.attacks.forging import forged_blocks, largest_shift, little_is_enough
+from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.krum import krum_scores
-from fedbus.agents.schemas.attacks import AttackSpec
 
 HOSTILE = np.array([False, True, False, False, True, False])
 UPDATES = np.random.Generator(np.random.PCG64(1)).normal(0, 0.1, (6, 40)).astype(np.float32)

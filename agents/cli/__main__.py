@@ -1,6 +1,0 @@
-"""``python -m fedbus.agents.cli`` is the same as ``fedbus``."""
-
-from fedbus.agents.cli.main import main
-
-if __name__ == "__main__":
-    main()

@@ -1,0 +1,582 @@
+"""All events of federated learning. Each class declares one type of message, with its fields and its publishers.
+
+A ``Payload`` is stored in the event stream. A ``Live`` message goes only to the programs that subscribe at that moment.
+
+``Token`` makes a field a part of the message's subject. A ``Ref`` refers to an object in the object store or at an edge
+site. ``Document`` marks a reference to a JSON object, and gives its schema. ``BULK`` marks references to training
+examples, which recordings of a run omit by default.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, ClassVar, Literal
+
+from pydantic import AwareDatetime, Field
+
+from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
+from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
+from fedbus.agents.core.schemas.results import LARGEST_LOSS, Count, Halves, Loss, Score, UpdateMetrics, UploadTimings
+from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, ManifestFiles, RunConfig, TaskSpec
+from fedbus.agents.core.schemas.run_dataset import PartitionName, RunDataset
+from fedbus.bus.schemas.payload import (
+    EVERY_ROLE,
+    GATEWAY,
+    OPERATOR,
+    SITE,
+    Live,
+    Payload,
+    Token,
+    Upgrades,
+    new_role,
+    roles,
+)
+from fedbus.bus.schemas.references import BULK, Document
+from fedbus.bus.schemas.values import (
+    MAX_IMAGES_PER_USER,
+    MAX_SIMULATED_USERS,
+    Frozen,
+    Name,
+    Ref,
+    RefWithin,
+    RoundNumber,
+    Sha256,
+    ShortText,
+)
+
+LABELLER, DISPATCHER, AGGREGATOR, EVALUATOR = map(new_role, ("labeller", "dispatcher", "aggregator", "evaluator"))
+MAX_OPEN_RUNS = 400
+"""Most runs that one ``runs.settled`` can list: 400 long names take 64 KiB. While more runs are open, the
+dispatcher does not publish the event."""
+FROM_IMAGES = 0
+"""Value of ``TaskAssigned.seed`` with which an image has the same augmented copies in every task.
+
+Clients then also repeat the images that the model predicts right. That is quick, because these tasks have frozen
+layers."""
+RunToken = Annotated[Name, Token("name of the run")]
+RoundToken = Annotated[RoundNumber, Token("number of the round; 0 is the base model alone")]
+UserToken = Annotated[Name, Token("name of the user")]
+
+
+class RoundPayload(Payload):
+    """A payload about one round."""
+
+    round: RoundToken = Field(description="number of the round, from 1; 0 stands for the base model")
+
+    @property
+    def trace(self) -> str:
+        """Name of the OpenTelemetry trace. Each round has its own."""
+        return f"{self.run}.{self.round}"
+
+
+class UserPayload(RoundPayload):
+    """A payload about one user's task in one round."""
+
+    user: UserToken = Field(description="name of the user whose examples the task trains on")
+
+
+class Simulated(Frozen):
+    """How a run was simulated, instead of being trained by clients."""
+
+    devices: ShortText = Field(
+        default="",
+        description="the users' devices, which decide in virtual time which updates are late or lost; empty: none is",
+    )
+
+
+class ForkedFrom(Frozen):
+    """The run and round whose model a forked run continues.
+
+    Round 1 of the forked run has the seeds, the selected users and the learning rate of the round after ``round``.
+    Without other settings, it therefore repeats the rest of the original run.
+    """
+
+    run: Name = Field(description="name of the original run")
+    round: int = Field(ge=0, le=10_000, description="round of the original run whose model is the base model")
+    earlier_rounds: int = Field(
+        default=0,
+        ge=0,
+        le=1_000_000,
+        description="if the original run was forked too: the rounds before its first one",
+        exclude_if=lambda rounds: not rounds,
+    )
+    server_state: Ref | None = Field(
+        default=None, description="vectors that the strategy kept from that round, such as momenta"
+    )
+
+
+class RunStarted(Payload):
+    """A run was created. The event holds its settings and refers to its dataset, training artifacts and base model.
+
+    The labeller labels the users' examples now. Training begins with the first ``round.started``.
+    """
+
+    TYPE = "run.started"
+    PUBLISHERS = (OPERATOR,)
+    config: RunConfig = Field(description="settings of the run")
+    config_digest: Sha256 = Field(description="SHA-256 of the settings as JSON; runs with equal settings have the same")
+    dataset: Annotated[Ref, Document(RunDataset)] = Field(
+        description="JSON object (RunDataset): the class names, and references to each user's examples and to the "
+        "held-out examples"
+    )
+    artifacts: Annotated[Ref, Document(ManifestFiles)] = Field(
+        description="JSON object: the manifest of the training artifacts"
+    )
+    base_model: Ref = Field(description="raw little-endian float32: trainable parameters in manifest order")
+    users: int = Field(ge=1, le=MAX_SIMULATED_USERS, description="number of users in the dataset")
+    partition: PartitionName | None = Field(
+        default=None,
+        description="how the examples were partitioned across users; a copy from the dataset, which only some readers "
+        "of this event may fetch",
+        exclude_if=lambda partition: partition is None,
+    )
+    simulated: Simulated | None = Field(
+        default=None,
+        description="set if the run was simulated in one process",
+        exclude_if=lambda simulated: simulated is None,
+    )
+    attackers: Annotated[tuple[Name, ...], Field(max_length=MAX_ATTACKERS)] = Field(
+        default=(),
+        description="names of the hostile users, if the run has an attack",
+        exclude_if=lambda names: not names,
+    )
+    classes: int | None = Field(
+        default=None,
+        ge=2,
+        le=10_000,
+        description="number of classes; set only for the attack label-flip, whose labels depend on it",
+        exclude_if=lambda classes: classes is None,
+    )
+    forked_from: ForkedFrom | None = Field(
+        default=None,
+        description="set if the run continues another one from one of its rounds",
+        exclude_if=lambda forked: forked is None,
+    )
+
+
+class DroppedImage(Frozen):
+    """An example that got no label, and the reason."""
+
+    index: int = Field(ge=0, lt=MAX_IMAGES_PER_USER, description="position among the user's examples, from 0")
+    reason: Literal["unknown", "not_a_class", "ambiguous", "refused", "failed"] = Field(
+        description="unknown: the model could not tell; not_a_class: its answer matches no class; ambiguous: its "
+        "answer matches several; refused: it declined to answer; failed: there is no usable answer"
+    )
+    answer: ShortText = Field(default="", description="the model's answer, possibly shortened")
+
+
+class ImagesLabelled(Payload):
+    """The examples of one user were labelled. Examples without a usable label are dropped from training."""
+
+    TYPE = "images.labelled"
+    PUBLISHERS = (LABELLER, SITE)
+    user: UserToken = Field(description="name of the user whose examples were labelled")
+    shard: Annotated[Ref, BULK] = Field(description="safetensors object with the user's examples")
+    labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER)] = Field(
+        description="class index of each example, in the order of the object; null for a dropped example"
+    )
+    dropped: tuple[DroppedImage, ...] = Field(
+        default=(), description="the first 1,000 examples without a label, with reasons"
+    )
+    provider: str = Field(
+        max_length=64,
+        description="source of the labels: model (an image classifier), openai (a vision model), truth (the dataset) "
+        "or recorded (a file)",
+    )
+    model: str | None = Field(
+        default=None, max_length=MAX_LABEL_MODEL, description="name of the model that labelled, for model and openai"
+    )
+    prompt_version: str | None = Field(default=None, max_length=64, description="version of the prompt, for openai")
+    prompt_tokens: int = Field(default=0, ge=0, description="tokens sent to the model for this user")
+    completion_tokens: int = Field(default=0, ge=0, description="tokens that the model generated for this user")
+
+
+class RoundStarted(RoundPayload):
+    """A round was requested. The dispatcher can refuse the request, so the round may never take place.
+
+    If the dispatcher accepts, ``round.planned`` follows. If it refuses, the event goes to the dead letter queue with
+    the reason. Fields that are left out follow from the run's settings and its newest model.
+    """
+
+    TYPE = "round.started"
+    PUBLISHERS = (OPERATOR, DISPATCHER)
+    base_model: Ref | None = Field(
+        default=None, description="model to train from; by default the newest model of the run"
+    )
+    fraction: float | None = Field(default=None, gt=0, le=1, description="fraction of the run's users to select")
+    quorum: Annotated[float, Field(gt=0, le=1)] | None = Field(
+        default=None, description="fraction of the selected users whose updates close the round"
+    )
+    deadline_s: float | None = Field(default=None, gt=0, le=86_400, description="seconds until the round's deadline")
+
+
+class RoundPlanned(RoundPayload):
+    """The dispatcher accepted a requested round and decided how it is trained.
+
+    One ``task.assigned`` follows for each selected user.
+    """
+
+    TYPE = "round.planned"
+    PUBLISHERS = (DISPATCHER,)
+    base_model: Ref = Field(description="model that the clients train from")
+    spec: Annotated[Ref, Document(TaskSpec)] = Field(
+        description="JSON object: the TaskSpec that every task of the round shares"
+    )
+    users: int = Field(ge=1, le=MAX_SIMULATED_USERS, description="number of selected users, each with one task")
+    carried: int = Field(
+        default=0,
+        ge=0,
+        le=MAX_SIMULATED_USERS,
+        description="only in asynchronous runs: open tasks of earlier rounds, whose updates can count in this one",
+        exclude_if=lambda tasks: tasks == 0,
+    )
+    quorum: int = Field(ge=1, le=MAX_SIMULATED_USERS, description="accepted updates that close the round")
+    learning_rate: float = Field(gt=0, description="learning rate of the clients in this round")
+    deadline: AwareDatetime = Field(
+        description="time at which the round closes if it has a quorum; else it is extended or fails"
+    )
+    deadline_s: float = Field(gt=0, description="seconds from the plan to the first deadline")
+    server_state: Ref | None = Field(
+        default=None, description="vectors that the strategy kept from the previous round, such as momenta"
+    )
+    largest_value: Annotated[float, Field(gt=0)] | None = Field(
+        default=None,
+        description="largest magnitude that a value of an update may have; with it, the sum of all updates cannot "
+        "overflow",
+        exclude_if=lambda value: value is None,
+    )
+
+    @property
+    def tasks(self) -> int:
+        """Number of tasks whose updates can count in the round."""
+        return self.users + self.carried
+
+
+class TaskAssigned(UserPayload):
+    """One user's training task of a round is ready. The gateway gives it to a connected client."""
+
+    TYPE = "task.assigned"
+    PUBLISHERS = (DISPATCHER,)
+    shard: Annotated[Ref, BULK] = Field(description="safetensors object with the user's examples")
+    labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER)] = Field(
+        description="class index of each example, in the order of the object; null for an example to leave out"
+    )
+    spec: Annotated[Ref, Document(TaskSpec)] = Field(
+        description="JSON object: the TaskSpec that every task of the round shares"
+    )
+    seed: int = Field(
+        ge=0,
+        lt=2**32,
+        description="seed of the task's random augmentations and batch order; 0: the copies of an image are drawn from "
+        "the image itself",
+    )
+    epochs: int | None = Field(
+        default=None,
+        ge=1,
+        le=100,
+        description="only for stragglers: passes over the selected examples, in place of those of the spec",
+        exclude_if=lambda epochs: epochs is None,
+    )
+    state: Annotated[Ref | RefWithin | None, BULK] = Field(
+        default=None,
+        description="raw little-endian float32: the user's state after their previous task, if the run keeps one; "
+        "null: there is none yet",
+        exclude_if=lambda ref: ref is None,
+    )
+
+
+class UpdateSubmitted(UserPayload):
+    """A client trained a task, and the gateway checked and stored its update.
+
+    The first update of each user counts towards the quorum, unless the aggregator rejects it later.
+    """
+
+    TYPE = "update.submitted"
+    PUBLISHERS = (GATEWAY, SITE)
+    base_model: Sha256 = Field(description="SHA-256 of the model that the client trained from")
+    update: Ref | RefWithin = Field(description="the encoded update, as an object or as a part of one")
+    encoding: str = Field(max_length=32, description="encoding of the update's values, such as float32")
+    state: Annotated[Ref | RefWithin | None, BULK] = Field(
+        default=None,
+        description="raw little-endian float32: the user's new state, if the run keeps one",
+        exclude_if=lambda ref: ref is None,
+    )
+    metrics: UpdateMetrics = Field(description="measurements of the client")
+    client: Name = Field(description="name of the client that trained the task")
+    engine: str = Field(max_length=64, description="training engine of the client, with version and platform")
+    norm: float | None = Field(
+        default=None,
+        ge=0,
+        description="L2 norm of the update, computed by the gateway",
+        exclude_if=lambda norm: norm is None,
+    )
+    times: UploadTimings | None = Field(
+        default=None,
+        description="milestones of the task, measured by the gateway",
+        exclude_if=lambda times: times is None,
+    )
+
+    @property
+    def client_kind(self) -> EngineKind:
+        """Kind of the client. Recordings without ``metrics.platform`` have it only in the name of the engine."""
+        return self.metrics.platform or kind_of(self.engine)
+
+
+RejectionCode = Literal[
+    "stale",
+    "digest",
+    "size",
+    "shape",
+    "nonfinite",
+    "magnitude",
+    "norm",
+    "duplicate",
+    "unknown_task",
+    "metrics",
+    "refused",
+]
+HARMLESS_REJECTIONS: frozenset[RejectionCode] = frozenset({"stale", "duplicate"})
+"""Codes that need no reaction. Usually another client was faster, or the round had ended."""
+
+
+class UpdateRejected(UserPayload):
+    """An update does not count, or no client could do the task.
+
+    The gateway rejects invalid uploads. The aggregator rejects submitted updates that are late, repeated or unreadable.
+    """
+
+    TYPE = "update.rejected"
+    PUBLISHERS = (AGGREGATOR, GATEWAY, SITE)
+    attempt: Annotated[Name, Token("name of the rejected attempt")] = Field(
+        description="name of the rejected attempt, because one task can have several"
+    )
+    code: RejectionCode = Field(
+        description="stale: the round had ended, or the update was trained from another model; "
+        "digest: bytes are missing or corrupt; size, shape: it cannot be decoded; nonfinite: it has a NaN or an "
+        "infinity; magnitude: a value is above the round's largest_value; norm: its L2 norm is above the run's limit; "
+        "duplicate: the user's update was submitted before; unknown_task: the round has no such task; "
+        "metrics: the client's numbers contradict the task; refused: no client can do the task"
+    )
+    reason: ShortText = Field(description="the reason as a sentence")
+    client: Name = Field(description="name of the client that sent the update, or had the task last")
+
+
+MAX_EXTENSIONS = 1_000
+"""Maximum number of times that the deadline of one round is extended."""
+
+
+class RoundExtended(RoundPayload):
+    """The deadline passed without a quorum, and the round got a later deadline."""
+
+    TYPE = "round.extended"
+    PUBLISHERS = (AGGREGATOR,)
+    extension: Annotated[int, Token("1 for the round's first extension")] = Field(
+        ge=1, le=MAX_EXTENSIONS, description="number of the extension; 1 is the round's first"
+    )
+    deadline: AwareDatetime = Field(description="the new deadline")
+    progress: bool = Field(
+        default=False,
+        description="whether clients made progress since the deadline before; the run does not limit such extensions",
+        exclude_if=lambda progress: not progress,
+    )
+
+
+class RoundClosed(RoundPayload):
+    """The aggregator stopped accepting updates for the round. ``model.published`` follows, or ``round.failed``.
+
+    The model is made from the accepted updates. Those with a stream sequence above ``through`` came too late. In an
+    asynchronous run, they count in the next round.
+    """
+
+    TYPE = "round.closed"
+    PUBLISHERS = (AGGREGATOR,)
+    reason: Literal["quorum", "all", "deadline", "period"] = Field(
+        description="quorum: enough updates, and the time for stragglers is over; all: no task is "
+        "left; deadline: the deadline passed with a quorum; period: the period of an asynchronous run is over"
+    )
+    accepted: int = Field(ge=0, le=MAX_SIMULATED_USERS, description="users whose update counts")
+    missing: int = Field(ge=0, le=MAX_SIMULATED_USERS, description="users without an update")
+    rejected: int = Field(
+        ge=0, le=MAX_SIMULATED_USERS, description="users whose update was rejected, or whose task no client can do"
+    )
+    through: int = Field(ge=1, description="stream sequence of the last event that counts")
+
+
+class RoundFailed(RoundPayload):
+    """The round ended without a model. The dispatcher ends the run."""
+
+    TYPE = "round.failed"
+    PUBLISHERS = (DISPATCHER, AGGREGATOR)
+    reason: ShortText = Field(description="the reason as a sentence")
+    code: Literal["strategy_failed", "strategy_result", "object_missing", "object_corrupt"] | None = Field(
+        default=None,
+        description="set if the strategy failed, or an object that the model is made from is missing or corrupt; a "
+        "round that was closed can fail only with a code",
+        exclude_if=lambda code: code is None,
+    )
+
+
+class ModelPublished(RoundPayload):
+    """The aggregator combined the updates of a round into the new global model."""
+
+    TYPE = "model.published"
+    PUBLISHERS = (AGGREGATOR,)
+    model: Ref = Field(description="raw little-endian float32: trainable parameters of the new model")
+    parent: Ref = Field(description="model that the round trained from")
+    inputs_digest: Sha256 = Field(description="SHA-256 of the sorted list of (user, update digest, weight)")
+    strategy: str = Field(max_length=128, description="the run's aggregation strategy: a name, or module:Class")
+    updates: int = Field(ge=0, le=MAX_SIMULATED_USERS, description="number of aggregated updates")
+    examples: int = Field(ge=0, description="labelled examples of the users with an aggregated update")
+    server_state: Ref | None = Field(
+        default=None,
+        description="raw little-endian float32: the vectors that the strategy keeps for the next round, one after the "
+        "other",
+    )
+    clip_norm: float | None = Field(
+        default=None,
+        gt=0,
+        description="L2 norm to which larger updates were scaled down, if the run clips to the median norm",
+        exclude_if=lambda norm: norm is None,
+    )
+
+
+def _finite_losses(data: dict[str, Any]) -> dict[str, Any]:
+    """Upgrade format 1 to 2. Format 1 has null for a loss that is not finite, format 2 has ``LARGEST_LOSS``."""
+    scores = {
+        name: score | {"loss": LARGEST_LOSS}
+        for name in ("base", "updated")
+        if isinstance(score := data.get(name), dict) and score.get("loss", 0.0) is None
+    }
+    return data | scores
+
+
+class ModelEvaluated(RoundPayload):
+    """The evaluator measured a model on the held-out examples, and compared it with the run's base model.
+
+    The event of round 0 evaluates the base model itself.
+    """
+
+    TYPE = "model.evaluated"
+    PUBLISHERS = (EVALUATOR,)
+    UPGRADES: ClassVar[Upgrades] = {1: _finite_losses}
+    model: Sha256 = Field(description="SHA-256 of the evaluated model")
+    images: int = Field(ge=1, description="number of held-out examples")
+    base: Score = Field(description="score of the run's base model")
+    updated: Score = Field(description="score of the evaluated model")
+    base_halves: Halves | None = Field(
+        default=None,
+        description="scores of the base model on each half of the held-out examples; null if there are too few",
+        exclude_if=lambda halves: halves is None,
+    )
+    updated_halves: Halves | None = Field(
+        default=None,
+        description="the same for the evaluated model",
+        exclude_if=lambda halves: halves is None,
+    )
+    details: Ref = Field(description="JSON object: accuracy by class and confusion matrix of both models")
+
+
+class EvaluationFailed(RoundPayload):
+    """The evaluator could not evaluate a model. An operator can retry it from the dead letter queue."""
+
+    TYPE = "evaluation.failed"
+    PUBLISHERS = (EVALUATOR,)
+    model: Sha256 = Field(description="SHA-256 of the model without a score")
+    reason: ShortText = Field(description="the reason as a sentence")
+
+
+class RunFinished(Payload):
+    """The run ended. Later events of the run have no effect."""
+
+    TYPE = "run.finished"
+    PUBLISHERS = (OPERATOR, LABELLER, DISPATCHER, SITE)
+    status: Literal["completed", "failed", "cancelled"] = Field(
+        description="completed: all rounds have a model; failed: the run cannot go on; cancelled: an operator ended it"
+    )
+    reason: ShortText = Field(default="", description="the reason as a sentence, if there is one")
+    rounds: int = Field(ge=0, description="number of rounds that have a model")
+    final_model: Ref | None = Field(default=None, description="newest model of the run, if it is known")
+
+
+class OpenRun(Frozen):
+    """A run that has not ended."""
+
+    run: Name = Field(description="name of the run")
+    sequence: int = Field(ge=1, description="stream sequence of its run.started")
+
+
+class OpenRunsCheckpoint(Payload):
+    """The dispatcher lists all open runs, once for every 50 runs that ended.
+
+    Agents that start read the stream from the oldest open run, and not from its beginning. The event stays true for
+    ever: each run that began at or before ``sequence`` and is not listed has ended. ``run`` is the run that ended last.
+    """
+
+    TYPE = "runs.settled"
+    PUBLISHERS = (DISPATCHER,)
+    sequence: int = Field(ge=1, description="stream sequence of the run.finished after which the list was made")
+    open: Annotated[tuple[OpenRun, ...], Field(max_length=MAX_OPEN_RUNS)] = Field(
+        default=(), description="all runs that have not ended"
+    )
+
+
+class Progress(Live):
+    """A client reports how far it is with a task. The gateway publishes this several times a task."""
+
+    TYPE = "progress"
+    PUBLISHERS = (GATEWAY, SITE)
+    run: RunToken = Field(description="name of the run")
+    round: RoundToken = Field(description="number of the round, from 1")
+    user: UserToken = Field(description="name of the user whose examples the task trains on")
+    client: Name = Field(description="name of the client that trains the task")
+    phase: Literal["predict", "train", "upload"] = Field(
+        description="predict: it compares predictions with labels; train: it trains; upload: it sends the update"
+    )
+    images_seen: Count = Field(description="examples predicted so far")
+    mismatched_images: Count = Field(default=0, description="examples whose prediction differs from their label")
+    trained_images: Count = Field(
+        default=0, description="examples trained on so far; each epoch and augmented copy counts"
+    )
+    loss: Loss | None = Field(default=None, description="cross-entropy of the newest training step, nats")
+
+
+class PartialSumReady(Live):
+    """One of several aggregators that split a round has added up a part of the updates.
+
+    Another aggregator that misses this message adds those updates itself.
+    """
+
+    TYPE = "share"
+    PUBLISHERS = (AGGREGATOR,)
+    run: RunToken = Field(description="name of the run")
+    round: RoundToken = Field(description="number of the round, from 1")
+    aggregator: Annotated[Name, Token("process of the aggregator, as in its heartbeat")] = Field(
+        description="id of the aggregator, the same as in its heartbeats"
+    )
+    share: int = Field(
+        ge=0, description="part of this aggregator: the updates whose stream sequence modulo `of` is this"
+    )
+    of: int = Field(ge=1, description="number of aggregators that split the round")
+    through: int = Field(ge=0, description="stream sequence up to which the part's updates are added")
+    sum: Ref | None = Field(
+        default=None,
+        description="raw little-endian int64, one a parameter: the sum of the part's updates; set once the round is "
+        "closed",
+    )
+
+
+class Heartbeat(Live):
+    """An agent is running. Each agent publishes this every two seconds."""
+
+    TYPE = "hb"
+    PUBLISHERS = EVERY_ROLE
+    role: Annotated[Name, Token("role of the agent", is_publisher=True)] = Field(description="role of the agent")
+    id: Annotated[Name, Token("process of the agent")] = Field(description="id of the agent's process")
+    time: AwareDatetime = Field(description="time at the agent's clock")
+    uptime_s: float = Field(ge=0, description="seconds since the agent first connected to the broker")
+    state: dict[str, int | float | str] = Field(
+        default_factory=dict, description="status values of the agent by name, such as its number of published events"
+    )
+
+
+ROLES = roles()
+"""All roles that can log in to the broker."""

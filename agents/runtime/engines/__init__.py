@@ -1,0 +1,196 @@
+"""The native engines, one module each, and the choice between them: ``ort_training.py`` is ``ort-training``.
+
+An engine predicts with a model and trains it. To add an engine, add a module with an ``ENGINE``, which is an
+``EngineMaker``. The module's name is that of the engine, with ``_`` for ``-``. It should import its libraries only when
+it opens a model, so that listing the engines stays fast.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import importlib
+import pkgutil
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from itertools import takewhile
+from pathlib import Path
+from typing import Protocol, cast
+
+from fedbus.agents.core.learning.interfaces import Engine
+from fedbus.agents.core.learning.remembered_features import FrozenLayers, RememberedFeatures
+from fedbus.agents.runtime.feature_store import shared_features
+from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactFile, ArtifactManifest
+from fedbus.bus.errors import FedbusError
+
+
+class EngineUnknownError(FedbusError):
+    """This version of fedbus does not have the requested engine."""
+
+    code = "engine_unknown"
+
+
+class EngineMalformedError(FedbusError):
+    """A module of this package does not define an engine, or cannot be imported."""
+
+    code = "engine_malformed"
+
+
+class EngineUnavailableError(FedbusError):
+    """The requested engine, or every engine, cannot run on this machine or cannot open the model's artifacts."""
+
+    code = "engine_unavailable"
+
+
+class EngineMaker(Protocol):
+    """Describes an engine and opens models with it."""
+
+    @property
+    def label(self) -> str:
+        """The name under which a client reports the engine, at most 64 characters."""
+
+    @property
+    def opens(self) -> str:
+        """The manifest's name for the set of files that this engine opens. Several engines may use the same set."""
+
+    @property
+    def preference(self) -> int:
+        """A rank. By default, the engine with the highest rank is chosen from those that can be used."""
+
+    def rejection_reason(self) -> str | None:
+        """Return why the engine cannot run on this machine, or None if it can."""
+
+    def open(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine:
+        """Open the model.
+
+        Args:
+            files: the paths of the model's files, by their key in the manifest.
+
+        Raises:
+            FedbusError: the engine cannot open the files.
+        """
+
+
+_ATTRIBUTES = ("label", "opens", "preference", "rejection_reason", "open")
+
+
+@dataclass(frozen=True)
+class EngineChoice:
+    """The chosen engine, with the reason."""
+
+    name: str
+    maker: EngineMaker
+    reason: str
+
+    def files(self, manifest: ArtifactManifest) -> dict[str, ArtifactFile]:
+        """Return the files that the engine opens, by their key in the manifest."""
+        return manifest.files_of(self.maker.opens)
+
+
+def engines() -> dict[str, EngineMaker]:
+    """Return all engines by name, in the order of preference.
+
+    Raises:
+        EngineMalformedError: a module of this package does not define an engine. The message names its file.
+    """
+    names = [module.name for module in pkgutil.iter_modules(__path__)]
+    makers = {name.replace("_", "-"): _maker(name) for name in names}
+    return dict(sorted(makers.items(), key=lambda item: (-item[1].preference, item[0])))
+
+
+def _maker(name: str) -> EngineMaker:
+    hint = "define ENGINE as in ort_training.py, or move the file out of agents/runtime/engines"
+    try:
+        maker = getattr(importlib.import_module(f"{__name__}.{name}"), "ENGINE", None)
+    except Exception as error:
+        # An unfinished module can raise anything. The name of its file helps more than a traceback.
+        raise EngineMalformedError(
+            f"agents/runtime/engines/{name}.py cannot be imported: {type(error).__name__}: {error}", hint=hint
+        ) from error
+    missing = [attribute for attribute in _ATTRIBUTES if not hasattr(maker, attribute)]
+    if maker is None or missing:
+        problem = "has no ENGINE" if maker is None else f"has an ENGINE without {', '.join(missing)}"
+        raise EngineMalformedError(f"agents/runtime/engines/{name}.py {problem}", hint=hint)
+    return cast(EngineMaker, maker)
+
+
+def choose(
+    wanted: str | None = None,
+    offered: Collection[str] | None = None,
+    known: Mapping[str, EngineMaker] | None = None,
+) -> EngineChoice:
+    """Choose an engine.
+
+    Args:
+        wanted: the name of the requested engine, or None for the preferred one that can be used.
+        offered: the names of the sets of files in the artifacts (``ArtifactManifest.offered``), or None if they are not
+            known yet.
+        known: all engines, or None for those of this package.
+
+    Raises:
+        EngineMalformedError: a module of this package does not define an engine.
+        EngineUnknownError: the requested engine does not exist.
+        EngineUnavailableError: the requested engine, or every engine, cannot run here or lacks its files.
+    """
+    makers = engines() if known is None else known
+    if wanted is not None and wanted not in makers:
+        raise EngineUnknownError(f"there is no engine {wanted!r}, only {', '.join(makers)}")
+    obstacles = {name: _obstacle(maker, offered) for name, maker in makers.items() if wanted in (None, name)}
+    for name, obstacle in obstacles.items():
+        if obstacle is None:
+            return EngineChoice(name, makers[name], "it was requested" if wanted else _reason(obstacles, makers))
+    raise EngineUnavailableError(
+        "; ".join(f"{name} cannot be used: {obstacle}" for name, obstacle in obstacles.items()),
+        hint=f"{'leave out --engine, or ' if wanted else ''}build the artifacts for an engine that runs here",
+    )
+
+
+def open_engine(
+    manifest: ArtifactManifest, files: Mapping[str, Path], *, choice: EngineChoice | None = None, threads: int = 1
+) -> Engine:
+    """Open the model of a manifest with the chosen engine, or with the preferred one.
+
+    Args:
+        files: the paths of the model's files, by their key in the manifest. Files of other engines are ignored.
+
+    Raises:
+        FedbusError: no engine can open the model, or a file is damaged.
+    """
+    choice = choice or choose(offered=manifest.offered)
+    return choice.maker.open(manifest, {role: files[role] for role in choice.files(manifest)}, threads=threads)
+
+
+def open_remembering(
+    manifest: ArtifactManifest, files: Mapping[str, Path], *, choice: EngineChoice, threads: int = 1
+) -> RememberedFeatures:
+    """Open the model as ``open_engine`` does, and keep the results of its frozen layers on this machine."""
+    engine = open_engine(manifest, files, choice=choice, threads=threads)
+    return RememberedFeatures(engine, frozen_layers(manifest, choice))
+
+
+def frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLayers | None:
+    """Return the layers that the engine runs before the trained ones, or None if it has no separate file for them."""
+    files = choice.files(manifest)
+    shape = manifest.prefix.shape if choice.maker.opens == ORT_TRAINING and manifest.prefix else None
+    if shape is None and manifest.step is not None:
+        shape = manifest.step.features
+    if shape is None or not any("prefix" in role for role in files):
+        return None
+    # The file of the layers may refer to weights in another one.
+    parts = [
+        choice.name,
+        *(file.sha256 for role, file in sorted(files.items()) if "prefix" in role or role == "weights"),
+    ]
+    return FrozenLayers(hashlib.sha256(" ".join(parts).encode()).digest(), shape, shared_features())
+
+
+def _obstacle(maker: EngineMaker, offered: Collection[str] | None) -> str | None:
+    if offered is not None and maker.opens not in offered:
+        return f"the artifacts have files for {', '.join(offered) or 'no engine'} and not for {maker.opens}"
+    return maker.rejection_reason()
+
+
+def _reason(obstacles: Mapping[str, str | None], makers: Mapping[str, EngineMaker]) -> str:
+    if len(makers) == 1:
+        return "it is the only engine"
+    skipped = takewhile(lambda item: item[1] is not None, obstacles.items())
+    return "; ".join(f"{name} cannot be used: {why}" for name, why in skipped) or "it has the highest preference"

@@ -1,0 +1,119 @@
+"""Choose what a run needs for a dataset if its operator names only the data: a model, and the users' examples."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.artifacts.errors import ExportError, ManifestError
+from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
+from fedbus.artifacts.model_input import form_of
+from fedbus.artifacts.model_specs import VectorSpec
+from fedbus.artifacts.quantities import quantity_of
+from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, load_dataset, read_manifest
+
+DEFAULT_USERS, DEFAULT_EXAMPLES = 100, 20
+"""Number of users and examples per user if the dataset is large enough."""
+FEW_USERS = 10
+"""Smallest number of users for a small dataset. With fewer, a run would hardly show how federated learning works."""
+BY_USER = "by-user"
+
+
+class UserExamples(NamedTuple):
+    """How a dataset is partitioned: number of users, examples of each, and scheme."""
+
+    users: int
+    examples: int
+    partition: str
+
+    def __str__(self) -> str:
+        each = f"up to {self.examples}" if self.partition == BY_USER else f"{self.examples}"
+        options = f"--users {self.users} --examples {self.examples} --partition {self.partition}"
+        return f"{number_of(self.users, 'users')} with {each} examples each ({options})"
+
+
+def partition_for(
+    dataset: DatasetManifest, *, users: int | None = None, examples: int | None = None, partition: str | None = None
+) -> UserExamples:
+    """Return a partition that the dataset has enough examples for. Arguments that are not None are kept.
+
+    If the dataset names the user of each example, users keep their own examples. Otherwise, the defaults are used, with
+    fewer users for a small dataset.
+    """
+    total = len(dataset.images)
+    owned = Counter(entry.user for entry in dataset.images)
+    if None not in owned and len(owned) > 1 and partition in (None, BY_USER):
+        largest = min(max(owned.values()), MAX_IMAGES_PER_USER)
+        return UserExamples(users or min(len(owned), DEFAULT_USERS), examples or largest, BY_USER)
+    examples = examples or min(DEFAULT_EXAMPLES, max(1, total // (users or FEW_USERS)))
+    users = users or min(DEFAULT_USERS, max(1, total // examples))
+    return UserExamples(users, examples, partition or RunSources.partition)
+
+
+def users_in(dataset: DatasetManifest) -> set[str]:
+    """Return the users that a dataset names."""
+    return {entry.user for entry in dataset.images if entry.user is not None}
+
+
+def without_held_out(users: int, dataset: DatasetManifest, data: Path) -> int:
+    """Return the number of users who can train, if ``users`` also counts those held out beside ``data``."""
+    owners, beside = users_in(dataset), RunSources(users=data).evaluated_on / MANIFEST_NAME
+    if 0 < len(owners) < users and beside.is_file() and users <= len(owners | users_in(read_manifest(beside))):
+        return len(owners)
+    return users
+
+
+def artifacts_for(data: Path, *, report: Callable[[str], None], stage: Callable[[str], None] = lambda _: None) -> Path:
+    """Return the artifacts to train on a dataset: the bundled ones if they fit it, or else those of a suggested model.
+
+    The suggested model is built in a folder beside the dataset, unless that folder has artifacts that fit.
+
+    Args:
+        data: folder of the users' dataset.
+        report: called with lines for the operator, about a suggested model.
+        stage: called with a short text before each slow part of a build.
+
+    Raises:
+        DatasetError: the dataset is missing or damaged.
+        ExportError: torch is not installed, fedbus suggests no model for such data, or the folder has another model.
+    """
+    dataset = load_dataset(data, verify=False).manifest
+    if fits(load_manifest(DEFAULT_ARTIFACTS, verify=False), dataset):
+        return DEFAULT_ARTIFACTS
+    folder = data.parent / "model" if data.name == USERS else data.parent / f"{data.resolve().name}-model"
+    if (folder / MANIFEST_NAME).exists():
+        manifest = _earlier(folder)
+        if fits(manifest, dataset):
+            report(f"{data} does not fit the default model, so {folder} is trained: {manifest.name}")
+            return folder
+        if SUGGESTED not in manifest.base:
+            raise ExportError(
+                f"{folder} has a model that does not fit {data}", hint="pass --artifacts, or remove that folder"
+            )
+    report(
+        f"{data} does not fit the default model. Building a suggested one, the same as: {build_command(data, folder)}"
+    )
+    for line in describe_suggested(build_suggested(data, folder, stage=stage), data, folder):
+        report(line)
+    return folder
+
+
+def fits(manifest: ArtifactManifest, dataset: DatasetManifest) -> bool:
+    """Return whether a model takes the examples of a dataset and has its classes or its quantity."""
+    model = manifest.model
+    quantity = model.quantity if isinstance(model, VectorSpec) else None
+    return (form_of(model), model.classes, quantity) == (dataset.form, dataset.classes, quantity_of(dataset))
+
+
+def _earlier(folder: Path) -> ArtifactManifest:
+    try:
+        return load_manifest(folder, verify=False)
+    except ManifestError as error:
+        raise ExportError(error.message, hint="pass --artifacts, or remove that folder") from None

@@ -1,0 +1,195 @@
+"""Start and cancel runs, and start rounds: check each request, and publish its event."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from datetime import datetime
+
+from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.schemas.events import ImagesLabelled, RoundStarted, RunFinished, RunStarted, Simulated
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.run_control.run_file import AnySources, RunObjects
+from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.runtime.run_control.run_setup import DataForModel, start_run, start_run_again, start_run_from_model
+from fedbus.bus.errors import ConflictingEventError, FedbusError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import events_of, events_of_type
+
+REFUSAL_S = 3.0
+"""Seconds to wait for a labeller to refuse a new run."""
+ROUND_EVENTS = ("round.started", "round.failed", "model.published", "run.finished")
+"""Event types that determine which round of a run comes next."""
+
+
+class RunNameTakenError(FedbusError):
+    """A run of this name exists."""
+
+    code = "run_exists"
+
+
+class RunRefusedError(FedbusError):
+    """The new run has failed, because the labeller cannot label it."""
+
+    code = "run_refused"
+
+
+class RoundRefusedError(FedbusError):
+    """A round cannot be started now."""
+
+    code = "round_refused"
+
+
+def new_run_name(prefix: str = "run") -> str:
+    """Return a unique name that sorts by time."""
+    return f"{prefix}-{datetime.now():%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
+
+
+async def begin_run(
+    bus: EventBus,
+    run: str,
+    config: RunConfig,
+    sources: AnySources,
+    *,
+    awaits_labeller: bool = True,
+    simulated: Simulated | None = None,
+) -> RunStarted:
+    """Store a run's data and model on the bus if they are not there yet, and publish the run's start.
+
+    Args:
+        awaits_labeller: wait up to ``REFUSAL_S`` seconds for the labeller's first labels or its refusal. Set it to
+            false if the caller labels the run itself.
+        simulated: how the run is simulated, if it is.
+
+    Raises:
+        RunNameTakenError: a run of this name exists.
+        RunRefusedError: the labeller has ended the run within ``REFUSAL_S`` seconds, because it cannot label it.
+        FedbusError: data or model are missing, damaged or do not match, or a setting is unknown.
+    """
+    await check_free(bus, run)
+    try:
+        if isinstance(sources, RunObjects):
+            started = await start_run_again(bus, run, config, sources.model_dump(), simulated, sources.forked_from)
+        elif isinstance(sources, DataForModel):
+            started = await start_run_from_model(bus, run, config, sources, simulated)
+        else:
+            started = await start_run(bus, run, config, sources, simulated)
+    except ConflictingEventError:
+        # Another operator started a run of this name after the check.
+        await check_free(bus, run)
+        raise
+    if awaits_labeller and config.labelling.provider != "truth":
+        await check_refusal(bus, run)
+    return started
+
+
+async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
+    """Request a round. Return false if the same request was published before.
+
+    Raises:
+        RunUnknownError: the bus has no run of this name.
+        RunStartLostError: the broker has lost the event that started the run.
+        MalformedSubjectError: the run's name is invalid.
+        RoundRefusedError: see ``check_round``.
+        ConflictingEventError: the round was requested before with another quorum, deadline or fraction.
+    """
+    await check_round(bus, request.run, request.round)
+    return (await bus.publish(request)).created
+
+
+async def cancel_run(bus: EventBus, run: str, reason: str = "") -> RunFinished:
+    """Cancel a run. Return the event that ended it, which is an earlier one if the run had already ended.
+
+    Raises:
+        RunUnknownError: the bus has no run of this name.
+        RunStartLostError: the broker has lost the event that started the run.
+        MalformedSubjectError: the run's name is invalid.
+    """
+    await find_run(bus, run)
+    if (ended := await _end_of(bus, run)) is not None:
+        return ended
+    models = 0
+    async with bus.follow(events_of_type("model.published", run), live=False) as items:
+        async for item in items:
+            models += isinstance(item, Stored)
+    cancelled = RunFinished(run=run, status="cancelled", reason=reason[:500], rounds=models)
+    try:
+        await bus.publish(cancelled)
+    except ConflictingEventError:
+        # The run ended after the check.
+        return await _end_of(bus, run) or cancelled
+    return cancelled
+
+
+async def _end_of(bus: EventBus, run: str) -> RunFinished | None:
+    stored = await bus.find(events_of_type("run.finished", run))
+    return stored.event.data if stored is not None and isinstance(stored.event.data, RunFinished) else None
+
+
+async def check_refusal(bus: EventBus, run: str) -> None:
+    """Wait until the labeller has labelled the first examples of a new run, or has ended the run.
+
+    Without either, return after ``REFUSAL_S`` seconds.
+
+    Only the labeller can check whether it has labels for the run, because its settings contain the API key or the file
+    of labels.
+
+    Raises:
+        RunRefusedError: the labeller has ended the run.
+    """
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(REFUSAL_S), bus.follow(events_of(run)) as items:
+            async for item in items:
+                if isinstance(item, Stored) and isinstance(item.event.data, ImagesLabelled):
+                    return
+                if isinstance(item, Stored) and isinstance(item.event.data, RunFinished):
+                    raise RunRefusedError(
+                        f"run {run} {item.event.data.status}: {item.event.data.reason}",
+                        hint="fix this where the labeller runs, and start another run",
+                    )
+
+
+async def check_free(bus: EventBus, run: str) -> None:
+    """Check that no event belongs to a run of this name.
+
+    Raises:
+        RunNameTakenError: a run of this name exists.
+    """
+    async with bus.follow(events_of(run), live=False) as items:
+        async for item in items:
+            if isinstance(item, Stored):
+                raise RunNameTakenError(
+                    f"the name {run!r} is taken: {item.event.data.TYPE} of {item.time:%Y-%m-%d %H:%M:%S} UTC",
+                    hint="choose another --name, or leave it out",
+                )
+
+
+async def check_round(bus: EventBus, run: str, number: int) -> None:
+    """Check that round ``number`` can be requested now, or was requested before the run ended.
+
+    Raises:
+        RunUnknownError: the bus has no run of this name.
+        RunStartLostError: the broker has lost the event that started the run.
+        MalformedSubjectError: the run's name is invalid.
+        RoundRefusedError: the run has ended, has fewer rounds, or has a failed round, or another round comes first.
+    """
+    state = RunState(await find_run(bus, run))
+    async with bus.follow([events_of_type(name, run) for name in ROUND_EVENTS], live=False) as items:
+        async for item in items:
+            if isinstance(item, Stored):
+                state.fold(item)
+    requested = state.rounds.get(number)
+    if (
+        state.finished
+        and number <= state.started.config.rounds
+        and requested is not None
+        and requested.started is not None
+    ):
+        # Accept a repeated request. Scripts send it again if they lost the first answer.
+        return
+    if (reason := state.rejection_reason(number)) is not None:
+        another = f"start another run from its model: fedbus run start --from {run}"
+        hint = another if state.finished else "later rounds start automatically"
+        raise RoundRefusedError(reason, hint=hint)

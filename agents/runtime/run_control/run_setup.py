@@ -1,0 +1,379 @@
+"""Start a run: partition the dataset across users, store data and model on the bus, and publish ``run.started``."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TypeVar
+
+import numpy as np
+from pydantic import ValidationError
+
+from fedbus.agents.core.rounds.method_checks import check_methods, depends_on_model
+from fedbus.agents.core.rounds.settings import check_settings
+from fedbus.agents.core.schemas.events import ForkedFrom, RunStarted, Simulated
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.location import read_site
+from fedbus.agents.runtime.run_control.attack_setup import prepare_attack, without_backdoor
+from fedbus.agents.runtime.run_control.data_checks import (
+    DataMismatchError,
+    check_classes_trained,
+    check_fit,
+    check_form,
+    check_labelled,
+    check_schema,
+)
+from fedbus.agents.runtime.run_control.forked_dataset import with_states
+from fedbus.agents.runtime.tasks import gather_or_cancel
+from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.objects.store import SHORT
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import MAX_USERS, Ref
+from fedbus.data.dataset import HELD_OUT, USERS, Dataset, load_dataset
+from fedbus.data.partition import partition
+from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
+
+T = TypeVar("T")
+R = TypeVar("R")
+PARALLEL_PUTS = 16
+"""Maximum number of groups of users whose examples are stored at the same time."""
+GROUP_SIZE = 50
+"""Number of users in a group. If their examples are small, they are stored in batches, which is faster."""
+
+
+@dataclass(frozen=True)
+class RunSources:
+    """The sources of a run's artifacts and data.
+
+    Attributes:
+        artifacts: folder of the training artifacts.
+        users: dataset of the simulated users.
+        held_out: dataset for evaluation. Default: the folder ``held_out`` next to ``users``, where ``fedbus data
+            prepare`` writes it.
+        partition: scheme that assigns examples to users, such as ``in-order`` or ``iid``.
+        sites: files ``site.json`` of edge sites, whose users also take part. ``RunConfig.users`` includes them.
+    """
+
+    artifacts: Path = DEFAULT_ARTIFACTS
+    users: Path = DEFAULT_USERS_DATA
+    held_out: Path | None = None
+    partition: str = "in-order"
+    sites: tuple[Path, ...] = ()
+
+    @property
+    def evaluated_on(self) -> Path:
+        """The folder of the dataset for evaluation."""
+        return self.held_out or self.users.parent / HELD_OUT
+
+
+@dataclass(frozen=True)
+class DataForModel:
+    """Files with new data for a model that is already in the object store.
+
+    ``trained_on`` is the dataset that the model was trained on.
+    """
+
+    data: RunSources
+    artifacts: Ref
+    base_model: Ref
+    trained_on: Ref
+
+
+async def start_run(
+    bus: EventBus, run: str, config: RunConfig, sources: RunSources, simulated: Simulated | None = None
+) -> RunStarted:
+    """Store a run's artifacts and data, and publish its start.
+
+    Raises:
+        DataMismatchError: data and model do not match.
+        FedbusError: artifacts or data are missing or damaged, there are too few examples, a setting is unknown, or
+            another run of this name exists.
+    """
+    check_settings(config)
+    return await publish_start(bus, run, config, await put_sources(bus, config, sources), simulated)
+
+
+async def start_run_again(
+    bus: EventBus,
+    run: str,
+    config: RunConfig,
+    objects: Mapping[str, str],
+    simulated: Simulated | None = None,
+    forked_from: ForkedFrom | None = None,
+) -> RunStarted:
+    """Publish the start of a run whose data and model are already in the object store.
+
+    Args:
+        objects: the object names of ``dataset``, ``artifacts`` and ``base_model``.
+        forked_from: the run that this one continues, if it does.
+
+    Raises:
+        ObjectMissingError: an object is missing.
+        DataMismatchError: the dataset is malformed, or its number of users differs from the config's.
+        FedbusError: a setting is unknown, or another run of this name exists.
+    """
+    check_settings(config)
+    refs: dict[str, Ref] = {}
+    for role in ("dataset", "artifacts", "base_model"):
+        if (ref := await bus.objects.info(objects[role])) is None:
+            raise ObjectMissingError(
+                f"this bus has no {role.replace('_', ' ')} {objects[role]}",
+                hint="replace [objects] by files under [sources]",
+            )
+        refs[role] = ref
+    try:
+        dataset = RunDataset.model_validate_json(await bus.objects.get(refs["dataset"]))
+    except ValidationError as error:
+        raise DataMismatchError(
+            f"the run's dataset {refs['dataset'].name} is malformed: {describe_error(error)}",
+            hint="replace [objects] by files under [sources]",
+        ) from None
+    if len(dataset.users) != config.users:
+        raise DataMismatchError(
+            f"the run's dataset has {len(dataset.users)} users, and its settings {config.users}",
+            hint="to change the users, replace [objects] by files under [sources]",
+        )
+    if depends_on_model(config):
+        check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(refs["artifacts"])))
+    if forked_from is None:
+        refs["dataset"], dataset = await with_states(bus.objects, refs["dataset"], dataset, {})
+    refs["dataset"] = await without_backdoor(bus, refs["dataset"], dataset)
+    stored = StoredSources(**refs, partition=dataset.partition, forked_from=forked_from)
+    return await publish_start(bus, run, config, stored, simulated)
+
+
+async def start_run_from_model(
+    bus: EventBus, run: str, config: RunConfig, sources: DataForModel, simulated: Simulated | None = None
+) -> RunStarted:
+    """Store new data, and publish the start of a run that trains a stored model on them.
+
+    Raises:
+        DataMismatchError: the data do not match the model, or were standardised differently than its training data.
+        FedbusError: see ``start_run``.
+    """
+    check_settings(config)
+    try:
+        manifest = ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts))
+        before = RunDataset.model_validate_json(await bus.objects.get(sources.trained_on))
+    except ValidationError as error:
+        raise DataMismatchError(
+            f"the model's artifacts or dataset have an unsupported format: {describe_error(error)}"
+        ) from None
+    # This comes first, because it explains a different number of values.
+    table = load_dataset(sources.data.users, verify=False).manifest.table
+    check_schema(sources.data.users, table, "the model's training data", before.table)
+    read = read_sources(config, sources.data, manifest)
+    if read.users.manifest.scaling != before.scaling:
+        raise DataMismatchError(
+            f"{sources.data.users} was standardised differently than the model's training data",
+            hint="start a run without --from, which trains a new model",
+        )
+    stored = StoredSources(
+        dataset=await _put_dataset(bus, read, sources.data.partition),
+        artifacts=sources.artifacts,
+        base_model=sources.base_model,
+        partition=sources.data.partition,
+    )
+    return await publish_start(bus, run, config, stored, simulated)
+
+
+@dataclass(frozen=True)
+class StoredSources:
+    """A run's data and model in the object store."""
+
+    dataset: Ref
+    artifacts: Ref
+    base_model: Ref
+    partition: str | None
+    forked_from: ForkedFrom | None = None
+
+
+@dataclass(frozen=True)
+class ReadSources:
+    """A run's data and the manifest of its model, after the check that they match.
+
+    ``owned`` are the indices of each simulated user's examples. ``at_sites`` are the users of edge sites.
+    """
+
+    manifest: ArtifactManifest
+    users: Dataset
+    held_out: Dataset
+    owned: Sequence[Sequence[int]]
+    at_sites: tuple[UserShard, ...] = ()
+
+
+def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None = None) -> ReadSources:
+    """Read data and model, and check that they match. This raises the same errors as ``start_run``.
+
+    Args:
+        manifest: the manifest of a model that another run trained. By default, the model in ``sources.artifacts``.
+    """
+    if config.users > MAX_USERS:
+        raise DataMismatchError(
+            f"a run has at most {MAX_USERS:,} users with examples, not {config.users:,}",
+            hint="simulate more of them with a function that has its own data: fedbus.simulate(…, own_data=True)",
+        )
+    # Such a model, and one with its original head, may know classes that these users do not have.
+    knows_classes = manifest is not None
+    if manifest is None:
+        manifest = load_manifest(sources.artifacts)
+        knows_classes = "source" in manifest.base and not manifest.base.get("fresh_head")
+    if manifest.kind != config.kind:
+        raise DataMismatchError(f"{sources.artifacts} is for the task type {manifest.kind}, not {config.kind}")
+    check_methods(config, manifest)
+    evaluated_on = sources.evaluated_on
+    if sources.sites and config.users == sum(len(read_site(path).users) for path in sources.sites):
+        # Only edge sites train, so the users' dataset, which has a default, takes no part.
+        sources = replace(sources, users=evaluated_on, held_out=evaluated_on)
+    users = load_dataset(sources.users)
+    if sources.held_out is None and not evaluated_on.exists():
+        raise DataMismatchError(
+            f"no held-out dataset found next to {sources.users}",
+            hint="pass --held-out, or prepare both together: fedbus data prepare SOURCE -o DIR --held-out 0.1",
+        )
+    if sources.held_out is None and sources.users.resolve() == evaluated_on.resolve():
+        raise DataMismatchError(
+            f"{sources.users} has the held-out examples, so a run would be evaluated on what it is trained on",
+            hint=f"train on {sources.users.parent / USERS}, or name another dataset with --held-out",
+        )
+    held_out = load_dataset(evaluated_on)
+    check_fit(manifest, users, sources.users)
+    check_schema(evaluated_on, held_out.manifest.table, sources.users, users.manifest.table)
+    check_fit(manifest, held_out, evaluated_on)
+    if users.manifest.scaling != held_out.manifest.scaling:
+        raise DataMismatchError(
+            f"{evaluated_on} was standardised differently than {sources.users}",
+            hint="prepare both together: fedbus data prepare SOURCE --standardise --held-out FRACTION_OR_SOURCE",
+        )
+    at_sites = _at_sites(config.users, sources, manifest, users)
+    simulated = config.users - len(at_sites)
+    owned = (
+        partition(users, simulated, config.images_per_user, sources.partition, seed=config.seed) if simulated else []
+    )
+    check_labelled(held_out, evaluated_on, range(len(held_out)), "evaluation needs")
+    # The labels of users of edge sites are not known here.
+    if not knows_classes and not at_sites:
+        check_classes_trained(users, sources.users, held_out, evaluated_on)
+    if config.labelling.provider == "truth":
+        used = [index for indices in owned for index in indices]
+        check_labelled(users, sources.users, used, "the labeller 'truth' needs")
+    return ReadSources(manifest, users, held_out, owned, at_sites)
+
+
+def _at_sites(total: int, sources: RunSources, manifest: ArtifactManifest, local: Dataset) -> tuple[UserShard, ...]:
+    """Return the users of edge sites after checking that their data match the model and the ``local`` dataset.
+
+    ``total`` is the number of users in the run, including the simulated ones.
+    """
+    sites = {path: read_site(path) for path in sources.sites}
+    simulated = total - sum(len(site.users) for site in sites.values())
+    if simulated < 0:
+        raise DataMismatchError(f"the run has {total} users, but its sites have {total - simulated}")
+    names = {user_name(index, simulated) for index in range(simulated)}
+    for path, site in sites.items():
+        check_schema(path, site.table, sources.users, local.manifest.table)
+        check_form(str(path), site.form, site.classes, manifest)
+        if site.scaling != local.manifest.scaling:
+            raise DataMismatchError(
+                f"{path} was standardised differently than {sources.users}",
+                hint=f"prepare the site's data like the others: fedbus data prepare SOURCE --like {sources.users}",
+            )
+        for member in site.users:
+            if member.user in names:
+                raise DataMismatchError(
+                    f"user {member.user} of {path} is already in the run", hint="give each site a unique name"
+                )
+            names.add(member.user)
+    return tuple(member for site in sites.values() for member in site.users)
+
+
+async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> StoredSources:
+    """Store artifacts and data. This raises the same errors as ``start_run``."""
+    read = read_sources(config, sources)
+    manifest = read.manifest
+    return StoredSources(
+        dataset=await _put_dataset(bus, read, sources.partition),
+        artifacts=await put_artifacts(bus, manifest, sources.artifacts),
+        base_model=manifest.files[TRAINABLE].ref,
+        partition=sources.partition,
+    )
+
+
+async def put_artifacts(bus: EventBus, manifest: ArtifactManifest, folder: Path) -> Ref:
+    """Store the files of a model, and its manifest, whose reference it returns."""
+    for file in manifest.files.values():
+        await bus.objects.put_file(folder / file.path, file.media_type)
+    return await bus.objects.put(manifest.model_dump_json().encode(), media_type="application/json")
+
+
+async def publish_start(
+    bus: EventBus, run: str, config: RunConfig, sources: StoredSources, simulated: Simulated | None
+) -> RunStarted:
+    """Publish the start of a run whose data and model are stored."""
+    started = RunStarted(
+        run=run,
+        config=config,
+        config_digest=hashlib.sha256(config.model_dump_json().encode()).hexdigest(),
+        artifacts=sources.artifacts,
+        base_model=sources.base_model,
+        users=config.users,
+        partition=sources.partition,
+        simulated=simulated,
+        forked_from=sources.forked_from,
+        **await prepare_attack(bus, config, sources.dataset, user_name),
+    )
+    await bus.publish(started)
+    return started
+
+
+async def _put_dataset(bus: EventBus, read: ReadSources, partition: str) -> Ref:
+    users, owned, held_out = read.users, read.owned, read.held_out
+    names = [user_name(index, len(owned)) for index in range(len(owned))]
+
+    async def put(group: Sequence[Sequence[int]]) -> list[Ref]:
+        shards = [encode_examples(users.examples[np.asarray(indices)]) for indices in group]
+        if max(map(len, shards)) <= SHORT:
+            return await bus.objects.put_all(shards, media_type=MEDIA_TYPE)
+        return [await bus.objects.put(shard, media_type=MEDIA_TYPE) for shard in shards]
+
+    groups = [owned[start : start + GROUP_SIZE] for start in range(0, len(owned), GROUP_SIZE)]
+    shards = [ref for refs in await _in_parallel(put, groups) for ref in refs]
+    labels = users.labels
+    truth = {name: labels[np.asarray(indices)].tolist() for name, indices in zip(names, owned, strict=True)}
+    dataset = RunDataset(
+        classes=tuple(users.classes),
+        users=(
+            *(UserShard(user=name, shard=shard) for name, shard in zip(names, shards, strict=True)),
+            *read.at_sites,
+        ),
+        held_out=await bus.objects.put(encode_examples(held_out.examples, held_out.labels), media_type=MEDIA_TYPE),
+        truth=await bus.objects.put(json.dumps(truth).encode(), media_type="application/json"),
+        partition=partition,
+        scaling=users.manifest.scaling,
+        table=users.manifest.table,
+    )
+    return await bus.objects.put(dataset.model_dump_json().encode(), media_type="application/json")
+
+
+def user_name(index: int, users: int, *, prefix: str = "user") -> str:
+    """Return the name of user ``index`` of ``users``, with leading zeros so that names sort by number."""
+    return f"{prefix}-{index:0{max(3, len(str(users - 1)))}}"
+
+
+async def _in_parallel(work: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
+    """Return the results of ``work`` in the order of ``items``, with at most ``PARALLEL_PUTS`` running at a time."""
+    slots = asyncio.Semaphore(PARALLEL_PUTS)
+
+    async def run(item: T) -> R:
+        async with slots:
+            return await work(item)
+
+    return await gather_or_cancel(map(run, items))

@@ -1,0 +1,65 @@
+"""Write the folder of an edge site, which is a location that keeps its users' examples.
+
+Only the file site.json is copied to the hub, the main fedbus.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+
+from fedbus.agents.core.schemas.run_dataset import UserShard
+from fedbus.agents.core.schemas.site_users import SiteUsers
+from fedbus.agents.runtime.location import SITE_FILE, TRUTH_FILE, site_ref
+from fedbus.agents.runtime.run_control.run_setup import user_name
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
+from fedbus.bus.schemas.values import Ref
+from fedbus.data.dataset import UNLABELLED, Dataset
+from fedbus.data.user_dataset import encode_examples
+
+
+def make_site(site: str, dataset: Dataset, owned: Sequence[Sequence[int]], folder: Path) -> SiteUsers:
+    """Write each user's examples, ``site.json`` for the hub, and the labels if all examples have one.
+
+    Of these files, only ``site.json`` leaves the site. A later call for the same folder replaces ``site.json`` and the
+    labels. It keeps the files with examples, because runs may still need them.
+
+    Args:
+        owned: the indices of each user's examples.
+
+    Raises:
+        OutputTakenError: the folder has a ``site.json`` or ``truth.json`` that fedbus did not write.
+    """
+    check_output(folder / SITE_FILE, r'\{\s*"site":')
+    check_output(folder / TRUTH_FILE, r'\{"[^"]*": \[[-\d]')
+    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    users, truth, labels = [], {}, dataset.labels
+    for number, indices in enumerate(owned):
+        user = user_name(number, len(owned), prefix=site)
+        chosen = np.asarray(indices)
+        users.append(UserShard(user=user, shard=_write(site, encode_examples(dataset.examples[chosen]), folder)))
+        truth[user] = labels[chosen].tolist()
+    (folder / TRUTH_FILE).unlink(missing_ok=True)
+    if not any(UNLABELLED in own for own in truth.values()):
+        write_atomically(folder / TRUTH_FILE, json.dumps(truth).encode())
+    site_users = SiteUsers(
+        site=site,
+        form=str(dataset.manifest.form),
+        classes=tuple(dataset.classes),
+        users=tuple(users),
+        scaling=dataset.manifest.scaling,
+        table=dataset.manifest.table,
+    )
+    write_atomically(folder / SITE_FILE, site_users.model_dump_json(indent=1).encode())
+    return site_users
+
+
+def _write(site: str, shard: bytes, folder: Path) -> Ref:
+    ref = site_ref(site, hashlib.sha256(shard).hexdigest(), len(shard))
+    write_atomically(folder / ref.name, shard)
+    return ref

@@ -1,5 +1,0 @@
-"""Schemas of federated learning: its events, the settings of a run, and the specification of a round's tasks.
-
-They are pydantic models whose fields have bounds. A program has to import ``fedbus.agents.schemas.events`` before it
-can publish or read events, because the import registers them with the bus.
-"""

@@ -1,0 +1,170 @@
+"""Compare two models on a dataset without a broker, for ``fedbus evaluate``."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+from safetensors.numpy import load_file
+
+from fedbus.agents.core.learning.interfaces import TaskType, Tensor
+from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.evaluator.scoring import HeldOutScorer
+from fedbus.agents.runtime.engines import open_engine
+from fedbus.agents.tools.analysis.compare import Comparison, compare
+from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
+from fedbus.agents.tools.analysis.load_exported_model import open_exported
+from fedbus.agents.tools.analysis.report.model import Confusion
+from fedbus.artifacts.inference import InferenceModel
+from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
+from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.outputs import NOTHING, check_output
+from fedbus.data.dataset import UNLABELLED, load_dataset
+from fedbus.data.user_dataset import BROKEN_TENSORS
+
+
+class ComparisonError(FedbusError):
+    """The models and the dataset do not match each other, or a file is not a model."""
+
+    code = "comparison_impossible"
+
+
+def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> Comparison:
+    """Compare two models on the labelled examples of ``data``.
+
+    Args:
+        a: an artifact folder, a file with trainable parameters for ``artifacts``, or an exported model.
+        b: the same for the second model.
+        data: a dataset folder, or a file with one user's examples and labels. Unlabelled examples are skipped.
+        artifacts: the artifact folder to which files with parameters belong.
+
+    Raises:
+        FedbusError: a path is missing or malformed, or the models and the data do not match.
+    """
+    models = [_open(path, artifacts) for path in (a, b)]
+    descriptions = [
+        (model.kind, model.facts) if isinstance(model, InferenceModel) else _describe(load_manifest(model))
+        for model in models
+    ]
+    (kind_name, facts), classes = descriptions[0], descriptions[0][1].classes
+    kind = open_kind(kind_name, facts)
+    examples, labels = _labelled(data, classes, kind)
+    if descriptions[1][1].classes != classes or descriptions[1][0] != kind_name:
+        raise ComparisonError(
+            "the two models have different classes or task types", hint="build them with the same labels"
+        )
+    for _, model_facts in descriptions:
+        _check_size(model_facts, examples)
+    outputs = [
+        model.logits(examples) if isinstance(model, InferenceModel) else _outputs(path, model, examples, labels)
+        for path, model in zip((a, b), models, strict=True)
+    ]
+    return compare((str(a), str(b)), kind, (outputs[0], outputs[1]), labels, classes)
+
+
+def _open(path: Path, artifacts: Path) -> InferenceModel | Path:
+    """Return the exported model at ``path``, or the artifact folder that ``path`` is or belongs to."""
+    if not path.exists():
+        raise ComparisonError(
+            f"there is no file or folder {path}", hint=f"export a run's model with fedbus model export RUN -o {path}"
+        )
+    return open_exported(path, artifacts) or (path if path.is_dir() else artifacts)
+
+
+def _describe(manifest: ArtifactManifest) -> tuple[str, ModelFacts]:
+    return manifest.kind, manifest.model
+
+
+def _check_size(model: ModelFacts, examples: Tensor) -> None:
+    if not isinstance(model, ImageSpec):
+        if examples.shape[1:] != model.input_shape:
+            raise ComparisonError(f"the examples are {examples.shape[1:]}, the model takes {model.input_shape}")
+        return
+    if examples.shape[1:] != (model.height, model.width, model.channels):
+        raise ComparisonError(
+            f"the images are {examples.shape[1:]} (height, width, channels), the model takes "
+            f"{model.height} x {model.width}",
+            hint="prepare the images for this model: fedbus data prepare FOLDER --artifacts DIR",
+        )
+
+
+def _outputs(path: Path, folder: Path, examples: Tensor, labels: NDArray[np.int64]) -> NDArray[np.float32]:
+    manifest = load_manifest(folder, verify=False)
+    parameters = read_parameters(folder / manifest.files[TRAINABLE].path if path.is_dir() else path, manifest)
+    engine = open_engine(manifest, artifact_paths(manifest, folder))
+    kind = open_kind(manifest.kind, manifest.model)
+    scorer = HeldOutScorer(engine, kind, examples, labels, classes=manifest.model.classes)
+    return asyncio.run(scorer.outputs(parameters))
+
+
+def read_parameters(path: Path, manifest: ArtifactManifest) -> NDArray[np.float32]:
+    """Read the trainable parameters of a model from a file, as float32 [trainable_count].
+
+    A ``.safetensors`` file has the manifest's trainable tensors by name. Any other file is a raw little-endian float32
+    buffer in the order of the manifest.
+
+    Raises:
+        ComparisonError: the file is missing or malformed, or belongs to another model.
+    """
+    try:
+        if path.suffix == ".safetensors":
+            tensors = load_file(path)
+            parameters = np.concatenate(
+                [tensors[tensor.name].astype(np.float32).ravel() for tensor in manifest.trainable]
+            )
+        else:
+            parameters = np.fromfile(path, "<f4").astype(np.float32)
+            if path.stat().st_size != 4 * manifest.trainable_count:
+                raise ValueError(f"{path.stat().st_size} bytes")
+    except KeyError as error:
+        raise ComparisonError(f"{path} has no tensor {error}", hint="pass its artifact folder as --artifacts") from None
+    except (OSError, *BROKEN_TENSORS) as error:
+        raise ComparisonError(
+            f"{path} does not have {manifest.trainable_count} trainable parameters: {error}",
+            hint="pass its artifact folder as --artifacts",
+        ) from None
+    if parameters.shape != (manifest.trainable_count,):
+        raise ComparisonError(f"{path} has {parameters.size} parameters, the model {manifest.trainable_count}")
+    return parameters
+
+
+def _labelled(data: Path, classes: tuple[str, ...], kind: TaskType) -> tuple[Tensor, NDArray[np.int64]]:
+    if data.is_dir():
+        dataset = load_dataset(data)
+        if dataset.classes != classes:
+            raise ComparisonError(f"{data} and the models have different classes")
+        examples, labels = dataset.examples, dataset.labels
+    else:
+        try:
+            examples, stored_labels = kind.decode(data.read_bytes())
+        except OSError as error:
+            raise ComparisonError(f"{data} cannot be read: {error.strerror}") from None
+        labels = np.full(len(examples), UNLABELLED, np.int64) if stored_labels is None else stored_labels
+    known = labels != UNLABELLED
+    if not known.any() or labels.max() >= len(classes):
+        raise ComparisonError(f"{data} has no examples labelled with the models' classes")
+    return examples[known], labels[known]
+
+
+def check_comparison_outputs(out: Path) -> None:
+    """Raise OutputTakenError if ``out`` has a comparison.json or a comparison.svg that fedbus did not write."""
+    check_output(out / "comparison.json", r'\{\s*"classes": \[')
+    if not (out / "comparison.json").exists():
+        # The content of an SVG does not show which program wrote it. Without a comparison.json beside it, reject any.
+        check_output(out / "comparison.svg", NOTHING)
+
+
+def write_comparison(result: Comparison, out: Path) -> None:
+    """Write ``comparison.json`` and ``comparison.svg`` (both confusion matrices) into ``out``."""
+    out.mkdir(parents=True, exist_ok=True)
+    confusion = Confusion(base=result.a.by_class.confusion, final=result.b.by_class.confusion)
+    names = Path(result.a.name).name, Path(result.b.name).name
+    # The classes of a model that estimates a quantity are ranges of it.
+    is_classifier = result.a.score.mean_absolute_error is None
+    labels = ("true class", "predicted class") if is_classifier else ("true value", "estimate")
+    svg = confusion_matrices(confusion, result.classes, names, labels)
+    (out / "comparison.json").write_text(result.model_dump_json(indent=2) + "\n", encoding="utf-8")
+    (out / "comparison.svg").write_text(svg, encoding="utf-8")

@@ -1,0 +1,305 @@
+"""Export a run's model from the bus to files in common formats, with a README.md."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+from pydantic import ValidationError
+
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import noun_for_examples
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.best import ScoredRound
+from fedbus.agents.core.views.metric import error_text, metric_of
+from fedbus.agents.runtime.run_control.run_models import RoundChoice, find_models
+from fedbus.artifacts.errors import ManifestError, ModelExportError
+from fedbus.artifacts.inference import inference_model
+from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
+from fedbus.artifacts.pretrained import (
+    CARD,
+    find_config,
+    is_own,
+    whole_tensors,
+    write_adapter,
+    write_card,
+    write_pretrained,
+    write_state,
+    write_tokenizer,
+)
+from fedbus.artifacts.usage import usage
+from fedbus.artifacts.weights import Weights, read_weights, whole_model
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.process.files import sha256_of, write_atomically
+from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.outputs import check_output
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.data.dataset import SCHEMA_NAME
+from fedbus.data.standardisation import Scaling
+from fedbus.data.tables.schema import TableSchema, schema_file
+
+INFERENCE, PARAMETERS = "inference.onnx", "parameters.f32"
+ABOUT = "Trained by federated learning:"
+"""Words in every README.md that ``write_model`` writes. They identify a folder as an earlier export."""
+
+
+class ExportFormat(StrEnum):
+    """File formats of an exported model.
+
+    ``onnx`` is for inference, ``safetensors`` a complete Hugging Face model or the weights of a user-defined PyTorch
+    module, ``adapter`` only the LoRA adapter, and ``raw`` the trained parameters as float32.
+    """
+
+    ONNX = "onnx"
+    SAFETENSORS = "safetensors"
+    ADAPTER = "adapter"
+    RAW = "raw"
+
+
+DEFAULT_FORMS = (ExportFormat.ONNX, ExportFormat.SAFETENSORS, ExportFormat.RAW)
+
+
+class ExportFolderError(FedbusError):
+    """The folder for an export has other files, or is not a folder."""
+
+    code = "export_folder"
+
+
+@dataclass(frozen=True)
+class RunModel:
+    """A run's model after a round.
+
+    Attributes:
+        round: the round; 0 is the base model.
+        sha256: digest of the trained parameters.
+        manifest: description of the run's training artifacts.
+        files: the artifacts' files that make up the whole model, by their key in the manifest's ``files``.
+        weights: all weights of the model by name, trained and frozen.
+        trained: the trained parameters in the order of the manifest.
+        scaling: how the run's data were standardised, if they were.
+        table: schema of the table with the run's data, if they came from one.
+        score: score of this model, if it was evaluated.
+        best: the run's best round, if any was evaluated.
+        warning: a sentence for the operator if this model is clearly worse than the best one.
+    """
+
+    run: str
+    round: int
+    sha256: str
+    manifest: ArtifactManifest
+    files: Mapping[str, Path]
+    weights: Weights
+    trained: NDArray[np.float32]
+    scaling: Scaling | None = None
+    table: TableSchema | None = None
+    score: Score | None = None
+    best: ScoredRound | None = None
+    warning: str = ""
+
+
+@contextlib.asynccontextmanager
+async def fetched_model(
+    bus: EventBus, started: RunStarted, choice: RoundChoice, *, artifacts: Iterable[Path] = ()
+) -> AsyncIterator[RunModel]:
+    """Yield the chosen model of a run, with its files in a temporary folder.
+
+    Args:
+        artifacts: folders of artifacts on this machine. Recordings lack the frozen weights, which one of them may have.
+
+    Raises:
+        ModelUnknownError: the run has no model of this round.
+        ManifestError: another version of fedbus wrote the run's artifacts or dataset.
+        ModelExportError: the run's artifacts do not contain the whole model.
+        FedbusError: an object is missing or damaged.
+    """
+    candidates = await find_models(bus, started)
+    number = candidates.pick(choice)
+    model = candidates.models[number]
+    try:
+        manifest = ArtifactManifest.model_validate_json(await bus.objects.get(started.artifacts))
+        dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
+    except ValidationError as error:
+        raise ManifestError(
+            f"another version of fedbus wrote the run's artifacts or dataset: {describe_error(error)}"
+        ) from None
+    roles = whole_model(manifest)
+    trained = np.frombuffer(await bus.objects.get(model), "<f4").astype(np.float32)
+    with temporary_folder("export") as folder:
+        files = {role: folder / role for role in roles}
+        known = _files_in(artifacts)
+        for role in roles:
+            file = manifest.files[role]
+            if (local := known.get(file.sha256)) and await asyncio.to_thread(sha256_of, local) == file.sha256:
+                files[role] = local
+            else:
+                await bus.objects.fetch_to(file.ref, files[role])
+        weights = read_weights(manifest, files, trained)
+        yield RunModel(
+            run=started.run,
+            round=number,
+            sha256=model.sha256,
+            manifest=manifest,
+            files=files,
+            weights=weights,
+            trained=trained,
+            scaling=dataset.scaling,
+            table=dataset.table,
+            score=scored.score if (scored := candidates.scores.get(number)) else None,
+            best=candidates.best,
+            warning=candidates.warning(number),
+        )
+
+
+def _files_in(artifacts: Iterable[Path]) -> dict[str, Path]:
+    """Return the files of artifact folders by SHA-256. Folders without a readable manifest are left out."""
+    files: dict[str, Path] = {}
+    for folder in artifacts:
+        with contextlib.suppress(ManifestError):
+            manifest = load_manifest(folder, verify=False)
+            files |= {file.sha256: folder / file.path for file in manifest.files.values()}
+    return {digest: path for digest, path in files.items() if path.is_file()}
+
+
+def check_folder(out: Path) -> None:
+    """Check that ``out`` does not exist, is an empty folder, or has an earlier export.
+
+    Raises:
+        ExportFolderError: ``out`` is a file, or a folder that has files but no earlier export.
+    """
+    if out.is_dir():
+        is_export = any((out / name).is_file() for name in (INFERENCE, PARAMETERS)) or _is_ours(out / CARD)
+        if is_export or not any(out.iterdir()):
+            return
+        raise ExportFolderError(f"{out} is not empty and has no earlier export", hint="choose a new folder with -o")
+    if out.exists():
+        raise ExportFolderError(f"{out} is not a folder", hint="choose a new folder with -o")
+
+
+def check_model_outputs(out: Path) -> None:
+    """Check that the ONNX file, its schema and its README.md can be written into ``out``, which may have other files.
+
+    Raises:
+        OutputTakenError: a file of one of these names exists, and fedbus did not write it.
+    """
+    check_output(out / INFERENCE, r".{0,16}fedbus")
+    check_output(out / SCHEMA_NAME, r'\{.*"columns":')
+    check_output(out / CARD, f".*{ABOUT}")
+
+
+def _is_ours(card: Path) -> bool:
+    """Return whether ``write_model`` wrote this README.md."""
+    try:
+        return ABOUT in card.read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return False
+
+
+def possible_formats(model: RunModel) -> tuple[tuple[ExportFormat, ...], str]:
+    """Return the default formats that are possible for a model, and a message with the reason if one is not."""
+    try:
+        whole_tensors(model.manifest, model.weights)
+    except ModelExportError as error:
+        forms = tuple(form for form in DEFAULT_FORMS if form != ExportFormat.SAFETENSORS)
+        return forms, f"not exported as {ExportFormat.SAFETENSORS}: {error.message}"
+    return DEFAULT_FORMS, ""
+
+
+def describe_best(model: RunModel) -> str:
+    """Return a phrase with the round and the score of ``model``, which must be the best one of its run."""
+    assert model.best is not None
+    name = "the base model, since no round is better" if model.round == 0 else f"the model of round {model.round}"
+    quality = metric_of(model.manifest.kind).named(model.best.score.value)
+    return f"{name}, {quality} on held-out {noun_for_examples(model.manifest.kind)}"
+
+
+def score_in_words(model: RunModel) -> str:
+    """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
+    if model.score is None or model.best is None:
+        return ""
+    metric, best_value = metric_of(model.manifest.kind), model.best.reported.value
+    error = error_text(model.score.mean_absolute_error)
+    in_unit = f"mean absolute error {error} in the unit of the label, " if error else ""
+    heading = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(model.score.value)}"
+    score = f"{heading}, {in_unit}loss {model.score.loss:.3f}."
+    if model.best.round != model.round:
+        best = "the base model" if model.best.round == 0 else f"the one after {model.best.name}"
+        return (
+            f"{score} The best model of this run is {best}, with an {metric.name} of "
+            f"{metric.text(model.best.score.value)}."
+        )
+    if model.best.halves:
+        return (
+            f"{score} This is the best model of its run. It was selected on one half of these examples, and has an "
+            f"{metric.name} of {metric.text(best_value)} on the other half. Expect that on new data."
+        )
+    return (
+        f"{score} This is the best model of its run. It was selected by its {metric.name} on the same examples, so "
+        f"expect a slightly lower {metric.name} on new data."
+    )
+
+
+def write_model(
+    model: RunModel, out: Path, forms: Collection[ExportFormat] = DEFAULT_FORMS, *, bases: tuple[Path, ...] = ()
+) -> list[Path]:
+    """Write the model and a README.md into ``out``, and return the paths.
+
+    Args:
+        model: the model to export.
+        out: folder for the files.
+        forms: formats to write.
+        bases: folders in which to look for the base model's Hugging Face configuration if the artifacts lack it.
+
+    Raises:
+        ModelExportError: the model cannot be written in one of the formats. No file of that format is left behind.
+    """
+    name = f"global model after round {model.round}" if model.round else "base model"
+    about = (
+        f"{ABOUT} this is the {name} of the fedbus run {model.run}. "
+        f"The SHA-256 of its trained parameters is {model.sha256}."
+    )
+    about = f"{about}\n\n{score_in_words(model)}".rstrip()
+    onnx = INFERENCE if ExportFormat.ONNX in forms else ""
+    # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.
+    is_torch_module = is_own(model.manifest)
+    loadable = ExportFormat.SAFETENSORS in forms and not is_torch_module
+    programs = usage(model.manifest, pretrained=loadable, onnx=onnx, scaling=model.scaling, table=model.table)
+    about = f"{about}\n\n{programs}".rstrip()
+    config = find_config(model.manifest, model.weights, bases) if loadable else {}
+    paths = []
+    # Write this format first, because it is not possible for every model. An error then leaves no other files behind.
+    if ExportFormat.SAFETENSORS in forms:
+        if is_torch_module:
+            paths += write_state(out, model.manifest, model.weights)
+        else:
+            paths += write_pretrained(out, model.manifest, model.weights, config)
+    out.mkdir(parents=True, exist_ok=True)
+    if ExportFormat.ONNX in forms:
+        content = inference_model(
+            model.manifest,
+            model.files,
+            model.weights,
+            scaling=model.scaling,
+            run=model.run,
+            round=str(model.round),
+            sha256=model.sha256,
+        )
+        write_atomically(out / INFERENCE, content)
+        paths.append(out / INFERENCE)
+        if model.table is not None:
+            write_atomically(out / SCHEMA_NAME, schema_file(model.table, model.scaling).to_json())
+            paths.append(out / SCHEMA_NAME)
+    paths += write_tokenizer(out, model.files)
+    if ExportFormat.ADAPTER in forms:
+        paths += write_adapter(out, model.manifest, model.weights)
+    if ExportFormat.RAW in forms:
+        write_atomically(out / PARAMETERS, model.trained.astype("<f4").tobytes())
+        paths.append(out / PARAMETERS)
+    return [*paths, write_card(out, model.manifest, about)]

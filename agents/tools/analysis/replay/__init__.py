@@ -1,0 +1,93 @@
+"""Replay a recorded run: repeat the decisions of every agent, and compare them with the recorded events.
+
+The same events must lead to the same decisions and to bit-identical models. A replay runs the same code as the agents,
+but needs only the recording with the run's events and objects, and no broker, browser or labeller.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Protocol
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.tools.analysis.event_log_checks import LOST
+from fedbus.agents.tools.analysis.replay.aggregator import AggregatorReplay
+from fedbus.agents.tools.analysis.replay.dispatcher import DispatcherReplay
+from fedbus.agents.tools.analysis.replay.evaluator import EvaluatorReplay, HeldOut
+from fedbus.agents.tools.analysis.replay.gateway import GatewayReplay
+from fedbus.agents.tools.analysis.replay.labeller import LabellerReplay
+from fedbus.agents.tools.analysis.replay.outcome import ROLES, Difference, Objects, Replay, Role, find_object
+from fedbus.bus.errors import MalformedRecordingError, ObjectMissingError
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.problems import describe_error
+
+__all__ = ["ROLES", "Difference", "HeldOut", "Replay", "Role", "find_object", "replay_run"]
+
+
+class _RoleReplay(Protocol):
+    def check(self, stored: Stored, outcome: Replay) -> None: ...
+
+
+def _needs_strategy(stored: Stored) -> bool:
+    """Return whether a replay of this event runs the aggregation strategy.
+
+    Failures without a code, and those caused by missing or damaged objects, are replayed without it.
+    """
+    data = stored.event.data
+    failed = isinstance(data, RoundFailed) and data.code is not None and data.code not in LOST
+    return failed or isinstance(data, ModelPublished)
+
+
+def replay_run(
+    events: Sequence[Stored],
+    objects: Objects,
+    *,
+    roles: Collection[Role] = ROLES,
+    held_out: HeldOut | None = None,
+    has_updates: bool = True,
+) -> Replay:
+    """Replay the recorded events of the given agents.
+
+    Args:
+        events: the events of one run, in stream order.
+        objects: bytes by SHA-256. They must include the dataset. A missing model or update counts as a difference.
+        roles: agents whose events are replayed.
+        held_out: function that evaluates a model, for the evaluator. Without it, the recorded scores are only checked
+            against the recorded confusion matrices.
+        has_updates: set it to false if ``objects`` lacks the updates. Models are then not computed again, and what
+            depends on the bytes of an update is not checked.
+
+    Raises:
+        ObjectMissingError: the recording lacks the run's start or its dataset.
+        MalformedRecordingError: the dataset is malformed.
+        UnknownStrategyError: the run's aggregation strategy is not installed.
+        StrategySettingsError: the installed strategy rejects the run's settings.
+    """
+    started = next((stored.event.data for stored in events if isinstance(stored.event.data, RunStarted)), None)
+    if not isinstance(started, RunStarted):
+        raise ObjectMissingError("the recording has no run.started event")
+    if {"dispatcher", "aggregator"} & set(roles) and any(map(_needs_strategy, events)):
+        create_strategy(started.config.strategy, started.config.strategy_settings)
+    try:
+        dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
+    except ValidationError as error:
+        raise MalformedRecordingError(
+            f"the run's dataset is malformed: {describe_error(error)}", hint="record the run again"
+        ) from None
+    replays: dict[Role, _RoleReplay] = {
+        "labeller": LabellerReplay(started, dataset, objects),
+        "dispatcher": DispatcherReplay(started, objects),
+        "gateway": GatewayReplay(started, dataset, objects, has_updates=has_updates),
+        "aggregator": AggregatorReplay(started, objects, has_updates=has_updates),
+        "evaluator": EvaluatorReplay(started, dataset, objects, held_out),
+    }
+    outcome = Replay(started.run)
+    for stored in events:
+        for role in ROLES:
+            if role in roles:
+                replays[role].check(stored, outcome)
+    return outcome

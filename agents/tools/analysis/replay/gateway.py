@@ -1,0 +1,97 @@
+"""Replay the gateway: validate the accepted updates again, and check its rejections of late and duplicate updates."""
+
+from __future__ import annotations
+
+import math
+
+from fedbus.agents.core.client_protocol.leases import TaskKey
+from fedbus.agents.core.client_protocol.runs import Runs
+from fedbus.agents.core.client_protocol.upload_rules import (
+    Expected,
+    UpdateRefusedError,
+    check_metrics,
+    check_state,
+    submission,
+    validate_update,
+)
+from fedbus.agents.core.rounds.state import is_attempt_of_stream
+from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.tools.analysis.replay.outcome import Objects, Replay
+from fedbus.bus.schemas.envelope import Stored
+
+LATE = ("stale", "duplicate")
+"""Codes of rejections that follow from the events alone."""
+NORM_TOLERANCE = 1e-12
+"""Maximum relative difference of an update's L2 norm, because its last digits depend on the CPU."""
+
+
+class GatewayReplay:
+    """Repeats the gateway's decisions on updates with the recorded events and objects.
+
+    Accepted updates are validated again. Updates that the gateway rejected are not stored. So a rejection can be
+    checked only if its reason is that the update came too late or twice.
+    """
+
+    def __init__(self, started: RunStarted, dataset: RunDataset, objects: Objects, *, has_updates: bool = True) -> None:
+        self._dataset = dataset
+        self._has_updates = has_updates
+        self._objects = objects
+        self._runs = Runs()
+        self._tasks: dict[TaskKey, tuple[TaskAssigned, Expected | None]] = {}
+
+    def check(self, stored: Stored, outcome: Replay) -> None:
+        """Repeat the decision on an update, if this event is one."""
+        data = stored.event.data
+        match data:
+            case UpdateSubmitted():
+                outcome.checked["gateway"] += 1
+                what = f"the update of {data.user} in round {data.round}"
+                outcome.compare(stored.sequence, "gateway", what, data, self._decision(data))
+            # The aggregator can also reject an update, after the gateway has accepted it. AggregatorReplay checks that.
+            case UpdateRejected() if not is_attempt_of_stream(data.attempt) and data.code in LATE:
+                outcome.checked["gateway"] += 1
+                is_late = self._runs.is_over((data.run, data.round, data.user), stored.sequence) is not None
+                what = f"the rejection of an update of {data.user} in round {data.round}"
+                outcome.compare(stored.sequence, "gateway", what, data.code, data.code if is_late else "accepted")
+        self._runs.fold(stored, self._dataset)
+        if isinstance(data, TaskAssigned):
+            # Remember now what the gateway expects of the update. The update may come much later in the recording.
+            self._tasks.setdefault((data.run, data.round, data.user), (data, self._runs.expected(data)))
+
+    def _decision(self, data: UpdateSubmitted) -> UpdateSubmitted | str:
+        task, expected = self._tasks.get((data.run, data.round, data.user), (None, None))
+        if task is None or expected is None:
+            return "unknown_task: the task was not assigned before this update"
+        update = self._objects.get(data.update.sha256)
+        if update is None and self._has_updates:
+            return "digest: the recording has no such object"
+        norm = data.norm
+        # Only a recording with all objects has the states of users.
+        state = None if data.state is None else self._objects.get(data.state.sha256)
+        try:
+            if state is not None:
+                check_state(state, expected)
+            if update is None:
+                check_metrics(data.metrics, expected)
+            else:
+                # The digest of the update was checked when the recording was read.
+                norm = _norm(validate_update(update, data.metrics, expected), data.norm)
+        except UpdateRefusedError as error:
+            return f"{error.code}: {error.message}"
+        return submission(
+            task,
+            expected,
+            data.update,
+            data.metrics,
+            client=data.client,
+            engine=data.engine,
+            norm=norm,
+            state=data.state,
+        )
+
+
+def _norm(replayed: float, recorded: float | None) -> float | None:
+    """Return the recorded norm if it agrees with the replayed one. Older gateways did not record it."""
+    is_same = recorded is None or math.isclose(replayed, recorded, rel_tol=NORM_TOLERANCE)
+    return recorded if is_same else replayed

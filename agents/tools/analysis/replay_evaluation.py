@@ -1,0 +1,77 @@
+"""Run recorded models on recorded held-out examples, for the replay of the evaluator."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.evaluator.scoring import HeldOutScorer
+from fedbus.agents.runtime.engines import choose, open_engine
+from fedbus.agents.tools.analysis.replay import HeldOut, find_object
+from fedbus.agents.tools.analysis.replay.outcome import Objects
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.recording.files import Recording
+from fedbus.bus.schemas.problems import describe_error
+
+
+@contextlib.contextmanager
+def recorded_held_out(recording: Recording) -> Iterator[HeldOut | None]:
+    """Yield a function that evaluates models on the recording's held-out examples.
+
+    Yield ``None`` for a recording without all objects. ``--include all`` records them.
+
+    Raises:
+        FedbusError: see ``opened_held_out``.
+    """
+    started = next(
+        (stored.event.data for stored in recording.events if isinstance(stored.event.data, RunStarted)), None
+    )
+    if started is None or recording.include != "all":
+        yield None
+        return
+    with opened_held_out(started, recording.objects) as held_out:
+        yield held_out
+
+
+@contextlib.contextmanager
+def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
+    """Yield a function that evaluates models on the run's held-out examples.
+
+    Args:
+        objects: bytes by SHA-256, with the held-out examples and the files of the model.
+
+    Raises:
+        MalformedRecordingError: another version of fedbus wrote the model's manifest, or the examples have no labels.
+        ObjectMissingError: the examples or a part of the model are missing.
+        FedbusError: this machine has no engine for the model, or this version does not know its type of task.
+    """
+    try:
+        manifest = ArtifactManifest.model_validate_json(find_object(objects, started.artifacts))
+    except ValidationError as error:
+        raise MalformedRecordingError(
+            f"another version of fedbus wrote the recorded model's manifest: {describe_error(error)}",
+            hint="replay only the other agents with --agent, or use the version that recorded the run",
+        ) from None
+    dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
+    kind = open_kind(started.config.kind, manifest.model)
+    examples, labels = kind.decode(find_object(objects, dataset.held_out))
+    if labels is None:
+        raise MalformedRecordingError(
+            "the recorded held-out examples have no labels", hint="replay only the other agents with --agent"
+        )
+    with temporary_folder("replay") as folder:
+        paths = {}
+        choice = choose(offered=manifest.offered)
+        for role, file in choice.files(manifest).items():
+            paths[role] = folder / file.sha256
+            paths[role].write_bytes(find_object(objects, file.ref))
+        engine = open_engine(manifest, paths, choice=choice)
+        classes = manifest.model.classes
+        yield HeldOutScorer(engine, kind, examples, labels, classes=classes, backdoor=dataset.backdoor).scores_now

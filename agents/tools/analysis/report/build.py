@@ -1,0 +1,186 @@
+"""Build the report of a run from its events and the details of its newest evaluation."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.schemas.engine_kinds import KINDS
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import REGRESSION
+from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_results import UserResults
+from fedbus.agents.core.views.user_summary import summary_of
+from fedbus.agents.tools.analysis.report.model import (
+    BestModel,
+    ClassReport,
+    ClientCounts,
+    Confusion,
+    FinalModel,
+    LabelsReport,
+    Report,
+    RoundReport,
+    TimeReport,
+)
+from fedbus.bus.errors import FedbusError
+
+
+class NoSuchRunError(FedbusError):
+    """The events do not include the run's start."""
+
+    code = "run_unknown"
+
+
+def build_report(
+    view: RunView,
+    details: EvaluationDetails | None,
+    *,
+    clients: Mapping[str, int] | None = None,
+    users: UserResults | None = None,
+) -> Report:
+    """Return the report of a finished or open run.
+
+    Args:
+        view: the state of the run, computed from all its events so far.
+        details: the stored details of ``view.newest_evaluation``, if known. They add the results per class.
+        clients: number of started clients by kind (``browser``, ``native``). By default, clients that have sent an
+            update are counted.
+        users: the accuracy for each user, if known.
+
+    Raises:
+        NoSuchRunError: the run has not started.
+    """
+    if view.started is None or view.started_at is None or view.last_at is None:
+        raise NoSuchRunError("the events of this run do not begin with run.started", hint="check the run's name")
+    config, finished = view.started.config, view.finished
+    rounds = [round_view for _, round_view in sorted(view.rounds.items())]
+    counts = ClientCounts.model_validate(clients) if clients is not None else _client_counts(view)
+    wall_s = (view.last_at - view.started_at).total_seconds()
+    newest, steps, own = view.newest_evaluation, config.steps, view.own_accuracy
+    by_class = None if config.kind == REGRESSION else details
+    return Report(
+        run=view.run,
+        status=finished.status if finished else "running",
+        reason=finished.reason if finished else "",
+        seed=config.seed,
+        users=view.users,
+        images_per_user=config.images_per_user,
+        kind=config.kind,
+        select=steps.select,
+        batch_size=steps.batch_size,
+        augmentations=steps.augmentations,
+        held_out_images=newest.images if newest else None,
+        clients=counts,
+        base=view.base,
+        base_own_accuracy=own.get(0),
+        rounds=tuple(_round_report(round_view, own.get(round_view.number)) for round_view in rounds),
+        final=_final(view, rounds),
+        best=_best(view),
+        wall_seconds=wall_s,
+        labels=_labels(view),
+        per_class=_per_class(by_class) if by_class else (),
+        confusion=Confusion(base=by_class.base.confusion, final=by_class.updated.confusion) if by_class else None,
+        user_results=summary_of(users) if users else None,
+        time=_time(view, rounds, counts.total, wall_s),
+    )
+
+
+def _accepted_tasks(view: RoundView) -> list[TaskView]:
+    """Return the tasks whose updates count for the round's model, sorted by user."""
+    return [task for _, task in sorted(view.tasks.items()) if task.counts]
+
+
+def _round_report(view: RoundView, own_accuracy: float | None) -> RoundReport:
+    accepted = len(_accepted_tasks(view))
+    closed, published, failed = view.rules.closed, view.rules.published, view.rules.failed
+    score = view.evaluation.updated if view.evaluation else None
+    return RoundReport(
+        round=view.number,
+        own_accuracy=own_accuracy,
+        accuracy=score.value if score else None,
+        loss=score.loss if score else None,
+        mean_absolute_error=score.mean_absolute_error if score else None,
+        backdoor=score.backdoor if score else None,
+        mismatched_images=view.mismatched_images,
+        trained_images=view.trained_images,
+        updates_accepted=accepted,
+        updates_missing=closed.missing if closed else view.users - accepted,
+        updates_rejected=view.refused,
+        seconds=view.seconds,
+        evaluation_seconds=view.evaluation_seconds,
+        model_sha256=published.model.sha256 if published else None,
+        failed=failed.reason if failed else None,
+        code=failed.code if failed else None,
+    )
+
+
+def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
+    assert view.started is not None
+    models = [round_view.rules.published.model.sha256 for round_view in rounds if round_view.rules.published]
+    digest, newest = models[-1] if models else view.started.base_model.sha256, view.newest_evaluation
+    if newest is None or newest.model != digest:
+        return FinalModel(model_sha256=digest)
+    return FinalModel(**_fields(newest.updated), model_sha256=digest)
+
+
+def _best(view: RunView) -> BestModel | None:
+    best = view.best
+    if best is None or view.started is None:
+        return None
+    published = view.rounds[best.round].rules.published if best.round else None
+    model = published.model if published else view.started.base_model
+    return BestModel(
+        round=best.round, **_fields(best.reported), model_sha256=model.sha256, is_independent=best.halves is not None
+    )
+
+
+def _fields(score: Score) -> dict[str, Any]:
+    return score.model_dump(exclude={"negative_r2"}) | {"accuracy": score.value}
+
+
+def _client_counts(view: RunView) -> ClientCounts:
+    kinds = Counter(client.kind for client in view.clients.values() if client.updates)
+    return ClientCounts(**{kind: kinds[kind] for kind in KINDS})
+
+
+def _labels(view: RunView) -> LabelsReport | None:
+    labels = view.labels
+    if labels is None or view.started is None:
+        return None
+    return LabelsReport(
+        provider=labels.provider,
+        model=labels.model,
+        error_rate=view.started.config.labelling.error_rate if labels.provider == "truth" else 0.0,
+        images=labels.images,
+        dropped=dict(sorted(labels.dropped.items())),
+        prompt_tokens=labels.prompt_tokens,
+        completion_tokens=labels.completion_tokens,
+    )
+
+
+def _per_class(details: EvaluationDetails) -> tuple[ClassReport, ...]:
+    return tuple(
+        ClassReport(name=name, images=sum(row), base=base, final=final)
+        for name, row, base, final in zip(
+            details.classes, details.base.confusion, details.base.per_class, details.updated.per_class, strict=True
+        )
+    )
+
+
+def _time(view: RunView, rounds: Sequence[RoundView], clients: int, wall_s: float) -> TimeReport:
+    tasks = [task for round_view in rounds for task in _accepted_tasks(round_view)]
+    predict_s, train_s = sum(task.predict_s for task in tasks), sum(task.train_s for task in tasks)
+    started = min((round_view.started_at for round_view in rounds if round_view.started_at), default=None)
+    published = max((round_view.published_at for round_view in rounds if round_view.published_at), default=None)
+    available_s = wall_s * clients
+    return TimeReport(
+        labelling=seconds_between(view.started_at, view.labels.last_at if view.labels else None),
+        rounds=seconds_between(started, published) or 0.0,
+        predict=predict_s,
+        train=train_s,
+        evaluation=sum(round_view.evaluation_seconds or 0.0 for round_view in rounds),
+        overhead_share=max(0.0, 1 - (predict_s + train_s) / available_s) if available_s > 0 else None,
+    )

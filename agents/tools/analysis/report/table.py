@@ -1,0 +1,109 @@
+"""Format a report as the short table that is printed at the end of a run."""
+
+from __future__ import annotations
+
+from rich import box
+from rich.table import Table
+
+from fedbus.agents.core.schemas.run_config import noun_for_examples
+from fedbus.agents.core.views.best import choice_note, name_of
+from fedbus.agents.core.views.metric import metric_of
+from fedbus.agents.tools.analysis.report.model import Report
+
+NONE = "–"
+"""Shown instead of a missing value."""
+BEST = "best "
+"""Marks the accuracy of the best model. It precedes the number, so that the numbers stay aligned on the right."""
+
+
+def summary_table(report: Report, *, note: str = "") -> Table:
+    """Return a table with the base model and each round: accuracy, loss, examples, updates and duration.
+
+    ``note`` is added to the caption with the total duration.
+    """
+    title = f"{report.run}: {report.status}"
+    table = Table(title=title, title_justify="left", box=box.SIMPLE_HEAD, show_edge=False, padding=0)
+    table.add_column("round", no_wrap=True)
+    metric, own = metric_of(report.kind), report.own_by_round
+    has_backdoor = report.base is not None and report.base.backdoor is not None
+    for heading in metric.headings(noun_for_examples(report.kind)):
+        if metric.is_percentage:
+            # The title breaks before the last words.
+            start = f"{metric.name} on"
+            table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
+        else:
+            table.add_column(heading, justify="right")
+    for heading in (*["backdoor"] * has_backdoor, "loss", "trained", "updates", "time"):
+        table.add_column(heading, justify="right")
+
+    if report.base is not None:
+        backdoor = [percent(report.base.backdoor)] * has_backdoor
+        cells = metric.cells(own.get(0), marked_accuracy(report, 0), report.base.mean_absolute_error)
+        table.add_row("base", *cells, *backdoor, f"{report.base.loss:.3f}", *[NONE] * 3)
+    for row in report.rounds:
+        table.add_row(
+            str(row.round),
+            *metric.cells(own.get(row.round), marked_accuracy(report, row.round), row.mean_absolute_error),
+            *[percent(row.backdoor)] * has_backdoor,
+            number(row.loss, 3),
+            str(row.trained_images),
+            f"{row.updates_accepted}/{row.updates_accepted + row.updates_missing}",
+            NONE if row.seconds is None else duration(row.seconds),
+        )
+    has_copies = report.batch_size is None and report.augmentations > 0
+    notes = ["trained includes augmented copies"] * has_copies + [note] * bool(note)
+    table.caption = "; ".join([f"{duration(report.wall_seconds)} in total", *notes])
+    return table
+
+
+def results_in_words(report: Report) -> list[str]:
+    """Return a line on the users' own examples, one on the best round, and one if the last model is a step back."""
+    metric, things = metric_of(report.kind), noun_for_examples(report.kind)
+    own, held_out = report.own_by_round, report.held_out_by_round
+    lines = []
+    if own:
+        newest = max(own)
+        after = f"{metric.text(own[newest])} after round {newest}, " if newest else ""
+        base = f"{metric.text(own[0])} with the base model" if 0 in own else ""
+        lines.append(f"own {things}: {after}{base}".removesuffix(", "))
+    if best := best_in_words(report):
+        lines.append(best)
+    newest = max(held_out, default=0)
+    if 0 in held_out and held_out[newest] < held_out[0]:
+        values = f"{metric.text(held_out[newest])} instead of {metric.text(held_out[0])}"
+        lines.append(f"on held-out {things}, round {newest} is worse than the base model: {values}")
+    return lines
+
+
+def best_in_words(report: Report) -> str:
+    """Return a text such as "best: round 7, 78.1% on held-out images", or "" without scores."""
+    if report.best is None or not report.compared:
+        return ""
+    best, accuracy = report.best.round, report.held_out_by_round
+    quality = f"{metric_of(report.kind).text(accuracy[best])} on held-out {noun_for_examples(report.kind)}"
+    return f"best: {name_of(best)}, {quality}{choice_note(best, accuracy)}"
+
+
+def marked_accuracy(report: Report, round_number: int) -> str:
+    """Format the accuracy or R² of a round's model, and mark the best one of the run. Round 0 is the base model."""
+    is_best = report.compared and report.best is not None and report.best.round == round_number
+    value = report.held_out_by_round.get(round_number)
+    return f"{BEST if is_best else ''}{NONE if value is None else metric_of(report.kind).text(value)}"
+
+
+def duration(seconds: float) -> str:
+    """Format a duration: in seconds, or from ten minutes in hours and minutes, which simulated runs can take."""
+    if seconds < 600:
+        return f"{seconds:.1f} s"
+    hours, minutes = divmod(round(seconds / 60), 60)
+    return f"{hours} h {minutes} min" if hours else f"{minutes} min"
+
+
+def percent(fraction: float | None) -> str:
+    """Format a fraction of 1 as a percentage with one digit after the point."""
+    return NONE if fraction is None else f"{fraction:.1%}"
+
+
+def number(value: float | None, digits: int) -> str:
+    """Format a number with a fixed number of digits after the point."""
+    return NONE if value is None else f"{value:.{digits}f}"

@@ -1,0 +1,77 @@
+"""Format the accuracy for each user as a short table for the terminal."""
+
+from __future__ import annotations
+
+from rich import box
+from rich.markup import escape
+from rich.table import Table
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.metric import ACCURACY
+from fedbus.agents.core.views.user_results import MeasuredOn
+from fedbus.agents.core.views.user_summary import UserSummary
+
+MEASURED: dict[MeasuredOn, str] = {
+    "held-back": "the examples that the run held back from each user",
+    "classes": "the held-out examples, weighted by the classes of each user's labels",
+}
+"""The examples on which the accuracy was measured, for the end of a sentence."""
+_ROWS = {
+    "mean": "mean",
+    "weighted_mean": "mean, weighted by examples",
+    "standard_deviation": "standard deviation",
+    "worst_tenth": "worst tenth of the users",
+    "best_tenth": "best tenth of the users",
+}
+
+
+def users_table(summary: UserSummary) -> Table:
+    """Return a table with the means and the spread over the users, before and after the run."""
+    table = _table("accuracy of the users", "base", f"round {summary.round}", "points")
+    if summary.alone is not None:
+        table.add_column("alone", justify="right")
+    for name, text in _ROWS.items():
+        before, after = getattr(summary.before, name), getattr(summary.after, name)
+        own = [ACCURACY.text(getattr(summary.alone, name))] if summary.alone else []
+        table.add_row(text, ACCURACY.text(before), ACCURACY.text(after), f"{100 * (after - before):+.1f}", *own)
+    return table
+
+
+def lowest_users_table(summary: UserSummary) -> Table:
+    """Return a table of the users with the lowest accuracy after the run."""
+    table = _table("lowest accuracy", "examples", "base", f"round {summary.round}", "points")
+    if summary.alone is not None:
+        table.add_column("alone", justify="right")
+    for user in summary.lowest:
+        own = [] if user.alone is None else [ACCURACY.text(user.alone)]
+        points = f"{100 * (user.after - user.before):+.1f}"
+        cells = (str(user.examples), ACCURACY.text(user.before), ACCURACY.text(user.after), points)
+        table.add_row(escape(user.user), *cells, *own)
+    return table
+
+
+def _table(first: str, *headings: str) -> Table:
+    table = Table(box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False)
+    table.add_column(first, no_wrap=True)
+    for heading in headings:
+        table.add_column(heading, justify="right")
+    return table
+
+
+def users_caption(summary: UserSummary) -> str:
+    """Return sentences that say what the table counts, and on what the accuracy was measured."""
+    left_out = [f"{number_of(summary.hostile, 'hostile users')} left out"] * (summary.hostile > 0)
+    left_out += [f"{number_of(summary.unmeasured, 'users')} without a result"] * (summary.unmeasured > 0)
+    counts = ", ".join([f"{summary.better} improved", f"{summary.worse} got worse", *left_out])
+    sentences = [f"{number_of(summary.users, 'users')}: {counts}.", f"Measured on {MEASURED[summary.measured_on]}."]
+    if summary.personal:
+        sentences.append("After the run, each user has a personal model.")
+    if summary.wrong_labels:
+        sentences.append(f"The run made {summary.wrong_labels:.0%} of their labels wrong on purpose.")
+    if summary.alone is not None:
+        model = "personal" if summary.personal else "shared"
+        sentences.append(
+            f"For {number_of(summary.better_than_alone or 0, 'users')}, the {model} model is better than one trained "
+            f"alone on their examples, and for {summary.worse_than_alone} it is worse."
+        )
+    return " ".join(sentences)

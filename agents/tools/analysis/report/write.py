@@ -1,0 +1,90 @@
+"""Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded."""
+
+from __future__ import annotations
+
+import base64
+import gzip
+from collections.abc import Sequence
+from html import escape
+from pathlib import Path
+
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
+from fedbus.agents.core.views.user_summary import UserSummary
+from fedbus.agents.runtime.bundled_files import PAGE
+from fedbus.agents.tools.analysis.report.model import Report
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.process.outputs import check_output
+from fedbus.bus.recording.writer import lines_before_objects, object_line
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.values import Ref
+
+VIEWER = PAGE / "viewer.html"
+"""The dashboard as a single file that works offline. The build of the browser client creates it."""
+_RUNS_MARK = "<!-- runs -->"
+"""Comment in the viewer that is replaced by the recordings."""
+
+
+async def recorded_to_view(bus: EventBus, events: Sequence[Stored]) -> bytes:
+    """Return a run as a compressed recording for the dashboard, without models and examples."""
+    refs: dict[str, Ref] = {}
+    for stored in events:
+        match stored.event.data:
+            case RunStarted() as data:
+                refs[data.artifacts.sha256] = data.artifacts
+            case ModelEvaluated() as data:
+                refs[data.details.sha256] = data.details
+    objects = []
+    for ref in refs.values():
+        try:
+            objects.append(object_line(ref, await bus.objects.get(ref)))
+        except ObjectMissingError:
+            # The dashboard can show the run without this object.
+            continue
+    lines = lines_before_objects(events[0].event.data.run, "view", events, len(objects))
+    return gzip.compress(b"".join((*lines, *objects)), mtime=0)
+
+
+def check_report_outputs(out_dir: Path) -> None:
+    """Raise OutputTakenError if ``out_dir`` has a report.json or a report.html that fedbus did not write."""
+    check_output(out_dir / "report.json", r'\{\s*"run": "[^"]*",\s*"status":')
+    check_output(out_dir / "report.html", r".*<title>[^<]*fedbus</title>")
+
+
+def write_report(
+    report: Report, runs: Sequence[bytes], out_dir: Path, measured: UserSummary | None = None
+) -> list[Path]:
+    """Write report.json and report.html into ``out_dir``, and return their paths. Create the folder if it is missing.
+
+    Without a built browser client, only report.json is written.
+
+    Args:
+        report: report on the first run.
+        runs: recordings from ``recorded_to_view`` of this run and of others to compare it with.
+        out_dir: folder for the files.
+        measured: the accuracy for each user of the first run, if the page cannot compute it from the events.
+
+    Raises:
+        OutputTakenError: see ``check_report_outputs``.
+    """
+    check_report_outputs(out_dir)
+    out_dir.mkdir(parents=True, exist_ok=True)
+    json_path, html_path = out_dir / "report.json", out_dir / "report.html"
+    json_path.write_text(report.model_dump_json(indent=2) + "\n", encoding="utf-8")
+    if not VIEWER.is_file():
+        return [json_path]
+    page = render_html(VIEWER.read_text(encoding="utf-8"), report.run, runs, measured)
+    html_path.write_text(page, encoding="utf-8")
+    return [json_path, html_path]
+
+
+def render_html(viewer: str, title: str, runs: Sequence[bytes], measured: UserSummary | None = None) -> str:
+    """Return the viewer's HTML with the recordings embedded, and the accuracy for each user of the first run."""
+    parts = [("fedbus", run) for run in runs]
+    if measured is not None:
+        parts.append(("fedbus-users", measured.model_dump_json().encode()))
+    data = "\n".join(
+        f'<script type="application/{kind}">{base64.b64encode(part).decode()}</script>' for kind, part in parts
+    )
+    titled = viewer.replace("<title>fedbus</title>", f"<title>{escape(title)} – fedbus</title>", 1)
+    return titled.replace(_RUNS_MARK, data, 1)

@@ -1,0 +1,74 @@
+"""Record runs, with or without their updates."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Literal
+
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.run_control.run_models import find_models
+from fedbus.artifacts.errors import ModelExportError
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.weights import whole_model
+from fedbus.bus.interface import EventBus
+from fedbus.bus.recording.files import RecordingCounts, read_document, record
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.values import Ref
+
+RecordedObjects = Literal["summary", "replay", "all"]
+"""Which objects ``record_run`` records.
+
+- ``summary``: what reports, the dashboard and model exports need, without updates. Of the models, only the base model,
+  the best and the newest are recorded.
+- ``replay``: also all updates and models.
+- ``all``: also the users' examples and all artifacts."""
+
+
+async def record_run(
+    bus: EventBus,
+    run: str,
+    path: Path,
+    *,
+    include: RecordedObjects = "replay",
+    progress: Callable[[int, int], None] = lambda done, total: None,
+) -> RecordingCounts:
+    """Write a run, as far as it has got, to a ``.jsonl`` or ``.jsonl.gz`` file.
+
+    This raises the same errors as ``fedbus.bus.recording.files.record``.
+    """
+    if include == "summary":
+        return await record(bus, run, path, select=partial(summary_objects, bus), progress=progress)
+    return await record(bus, run, path, include=include, progress=progress)
+
+
+async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
+    """Return the objects of a summary, each once.
+
+    Raises:
+        FedbusError: the run's dataset or artifacts are missing or malformed.
+    """
+    payloads = [stored.event.data for stored in events]
+    started = next((data for data in payloads if isinstance(data, RunStarted)), None)
+    if started is None:
+        return []
+    dataset = await read_document(bus, started.dataset, RunDataset)
+    models = await find_models(bus, started)
+    rounds = {0, models.pick(None), *([models.best.round] if models.best else [])}
+    refs = [started.dataset, started.artifacts, *([dataset.truth] if dataset.truth else [])]
+    refs += await _exported_files(bus, started.artifacts)
+    refs += [models.models[number] for number in sorted(rounds)]
+    refs += [data.spec for data in payloads if isinstance(data, RoundPlanned)]
+    refs += [data.details for data in payloads if isinstance(data, ModelEvaluated)]
+    return list({ref.sha256: ref for ref in refs}.values())
+
+
+async def _exported_files(bus: EventBus, artifacts: Ref) -> list[Ref]:
+    """Return the files that an export of the run's model needs, or none if the model cannot be exported."""
+    manifest = await read_document(bus, artifacts, ArtifactManifest)
+    try:
+        return [manifest.files[role].ref for role in whole_model(manifest)]
+    except ModelExportError:
+        return []

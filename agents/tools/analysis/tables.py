@@ -1,0 +1,265 @@
+"""Convert a run into tables of its rounds, tasks, clients and results for each user: rows, data frames or CSV."""
+
+from __future__ import annotations
+
+import csv
+import importlib.util
+import io
+from collections.abc import Callable, Sequence
+from datetime import datetime
+from types import NoneType
+from typing import Any, Literal, NamedTuple, get_args, get_type_hints
+
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND
+from fedbus.agents.core.views.metric import ACCURACY, metric_of
+from fedbus.agents.core.views.round import TaskView
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
+from fedbus.agents.runtime.packages import PackageMissingError, package
+from fedbus.agents.tools.analysis.report import build_report
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import install_command
+
+TableName = Literal["rounds", "users", "clients", "user_results"]
+TABLES: tuple[TableName, ...] = ("rounds", "users", "clients")
+"""The tables that follow from the view of a run alone."""
+
+
+class TableUnknownError(FedbusError):
+    """There is no table of this name."""
+
+    code = "table_unknown"
+
+
+class RoundRow(NamedTuple):
+    """One round. Round 0 is the base model. ``failed`` is the reason if the round ended without a model.
+
+    ``mismatched_images`` counts examples whose label differs from the prediction of the model that the round starts
+    from. ``trained_images`` counts an example once for each epoch and augmented copy. Both are sums over the accepted
+    updates. ``own_accuracy_before`` is that model's accuracy on the users' own labelled examples.
+
+    In runs that estimate a quantity, ``accuracy`` is R². Only these runs have a ``mean_absolute_error``. Only runs
+    with a backdoor have ``backdoor``, the fraction of images with its patch that the model takes for the target class.
+    """
+
+    round: int
+    accuracy: float | None
+    loss: float | None
+    mismatched_images: int
+    trained_images: int
+    updates_accepted: int
+    updates_missing: int
+    updates_rejected: int
+    seconds: float | None
+    evaluation_seconds: float | None
+    model_sha256: str | None
+    failed: str | None
+    mean_absolute_error: float | None = None
+    backdoor: float | None = None
+    own_accuracy_before: float | None = None
+
+
+class UserRow(NamedTuple):
+    """One user's task in one round, with the metrics of its update. Fields ending in ``_s`` are in seconds.
+
+    ``state`` is ``assigned``, ``working``, ``submitted``, ``accepted``, ``rejected`` or ``stale``. A stale update came
+    too late or was trained from another model. ``code`` and ``reason`` are those of the latest rejection, if there is
+    one.
+    """
+
+    round: int
+    user: str
+    state: str
+    client: str
+    images: int
+    mismatched_images: int
+    trained_images: int
+    predict_s: float
+    train_s: float
+    assigned_at: datetime | None
+    submitted_at: datetime | None
+    code: str | None
+    reason: str
+
+
+class ClientRow(NamedTuple):
+    """One client. ``updates`` counts all its submitted updates.
+
+    ``trained_images``, ``predict_s`` and ``train_s`` are sums over those that count for a round's model.
+    """
+
+    client: str
+    kind: str
+    engine: str
+    updates: int
+    trained_images: int
+    predict_s: float
+    train_s: float
+    last_at: datetime | None
+
+
+class UserResultRow(NamedTuple):
+    """One user: the number of labelled examples, and the accuracy before and after the run as fractions of 1.
+
+    ``alone`` is the accuracy of a model that was trained only on the user's own examples, if it was computed.
+    """
+
+    user: str
+    examples: int
+    before: float
+    after: float
+    alone: float | None = None
+
+
+class ResultTable(NamedTuple):
+    """Rows, and the Python type of each column. Any value may be ``None``."""
+
+    columns: dict[str, type]
+    rows: Sequence[tuple[Any, ...]]
+
+
+def round_rows(view: RunView) -> list[RoundRow]:
+    """Return a row for the base model if it was evaluated, and a row for each round so far.
+
+    Raises:
+        NoSuchRunError: the run has not started.
+    """
+    own, reported = view.own_accuracy, RoundRow._fields[:-1]
+    rows = [
+        RoundRow(**{name: getattr(row, name) for name in reported}, own_accuracy_before=own.get(row.round - 1))
+        for row in build_report(view, None).rounds
+    ]
+    if view.base is None or view.started is None:
+        return rows
+    model, base = view.started.base_model.sha256, view.base
+    scores = (base.mean_absolute_error, base.backdoor)
+    return [RoundRow(0, base.value, base.loss, 0, 0, 0, 0, 0, None, None, model, None, *scores), *rows]
+
+
+def user_rows(view: RunView) -> list[UserRow]:
+    """Return a row for each task, sorted by round and then by assignment."""
+    return [
+        UserRow(number, **{name: getattr(task, name) for name in UserRow._fields[1:]})
+        for number, round_view in sorted(view.rounds.items())
+        for task in round_view.tasks.values()
+    ]
+
+
+def client_rows(view: RunView) -> list[ClientRow]:
+    """Return a row for each client, in the order in which they appeared in the run."""
+    counted: dict[str, list[TaskView]] = {name: [] for name in view.clients}
+    for round_view in view.rounds.values():
+        for task in round_view.tasks.values():
+            if task.counts:
+                counted[task.client].append(task)
+    return [
+        ClientRow(
+            client=client.client,
+            kind=client.kind,
+            engine=client.engine,
+            updates=client.updates,
+            trained_images=sum(task.trained_images for task in counted[name]),
+            predict_s=sum(task.predict_s for task in counted[name]),
+            train_s=sum(task.train_s for task in counted[name]),
+            last_at=client.last_at,
+        )
+        for name, client in view.clients.items()
+    ]
+
+
+def results_table(results: UserResults) -> ResultTable:
+    """Return a row for each user, sorted by name. It has the column ``alone`` only if that was computed."""
+    columns = [results.users, results.examples.tolist(), results.before.tolist(), results.after.tolist()]
+    if results.alone is not None:
+        columns.append(results.alone.tolist())
+    types = dict(list(_columns(UserResultRow).items())[: len(columns)])
+    return ResultTable(types, list(zip(*columns, strict=True)))
+
+
+def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None = None) -> ResultTable:
+    """Return the table ``rounds``, ``users``, ``clients`` or ``user_results``.
+
+    ``results`` computes the results for each user, which do not follow from the view.
+
+    In ``rounds``, runs that estimate a quantity have the columns ``r2`` and ``mean_absolute_error`` instead of
+    ``accuracy``.
+
+    Raises:
+        TableUnknownError: there is no table of this name.
+        NoUserResultsError: the results for each user cannot be computed.
+    """
+    match name:
+        case "rounds":
+            return _rounds_table(view)
+        case "users":
+            return ResultTable(_columns(UserRow), user_rows(view))
+        case "clients":
+            return ResultTable(_columns(ClientRow), client_rows(view))
+        case "user_results":
+            if results is None:
+                raise NoUserResultsError(
+                    "the results for each user need the run's recording",
+                    hint='(await run.record("run.jsonl.gz")).table("user_results")',
+                )
+            return results_table(results())
+    raise TableUnknownError(f"unknown table {name!r}", hint=f"choose from {', '.join(get_args(TableName))}")
+
+
+def _rounds_table(view: RunView) -> ResultTable:
+    columns, rows = _columns(RoundRow), round_rows(view)
+    metric = metric_of(view.started.config.kind if view.started else DEFAULT_KIND)
+    attack = view.started.config.attack if view.started else None
+    unused = {"mean_absolute_error"} if metric is ACCURACY else {"own_accuracy_before"}
+    if attack is None or attack.kind != "backdoor":
+        unused.add("backdoor")
+    shown = {metric.key if name == "accuracy" else name: kind for name, kind in columns.items() if name not in unused}
+    return ResultTable(shown, [tuple(getattr(row, name) for name in columns if name not in unused) for row in rows])
+
+
+def as_frame(table: ResultTable) -> Any:
+    """Return the table as a data frame of pandas, or of polars if pandas is not installed.
+
+    Raises:
+        PackageMissingError: neither of them is installed.
+    """
+    for library, convert in (("pandas", as_pandas), ("polars", as_polars)):
+        if importlib.util.find_spec(library) is not None:
+            return convert(table)
+    raise PackageMissingError("tables need pandas or polars", hint=install_command("pandas"))
+
+
+def as_pandas(table: ResultTable) -> Any:
+    """Return the table as a ``pandas.DataFrame``."""
+    pandas = package("pandas", "pandas")
+    types = {float: "float64", int: "int64", datetime: "datetime64[us, UTC]"}
+    columns = zip(*table.rows, strict=True) if table.rows else [()] * len(table.columns)
+    return pandas.DataFrame(
+        {
+            name: pandas.Series(list(values), dtype=types.get(kind))
+            for (name, kind), values in zip(table.columns.items(), columns, strict=True)
+        }
+    )
+
+
+def as_polars(table: ResultTable) -> Any:
+    """Return the table as a ``polars.DataFrame``."""
+    polars = package("polars", "fedbus[parquet]")
+    schema = {name: polars.Datetime("us", "UTC") if kind is datetime else kind for name, kind in table.columns.items()}
+    return polars.DataFrame(table.rows, schema=schema, orient="row")
+
+
+def as_csv(table: ResultTable) -> str:
+    """Return the table as CSV with a header. Missing values are empty, and times are UTC in ISO 8601."""
+    text = io.StringIO(newline="")
+    writer = csv.writer(text, lineterminator="\n")
+    writer.writerow(table.columns)
+    writer.writerows([cell.isoformat() if isinstance(cell, datetime) else cell for cell in row] for row in table.rows)
+    return text.getvalue()
+
+
+def _columns(row: type[tuple[Any, ...]]) -> dict[str, type]:
+    """Return the type of each field, without ``None`` for optional ones."""
+    hints = get_type_hints(row)
+    return {
+        name: next(part for part in get_args(hint) or (hint,) if part is not NoneType) for name, hint in hints.items()
+    }

@@ -1,0 +1,361 @@
+"""``fedbus artifacts``: build training artifacts from a PyTorch model, and show the contents of a folder."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Callable
+from dataclasses import replace
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, NamedTuple
+
+import typer
+from rich.table import Table
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.runtime.caches import cache_folder
+from fedbus.agents.tools.cli.aliases import AliasCommand
+from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.progress_bar import stages
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ArtifactManifest, BuildInfo, load_manifest
+from fedbus.artifacts.model_input import assumed_pixels, form_of
+from fedbus.artifacts.model_specs import ModelFacts, QuantitySpec, VectorSpec
+from fedbus.artifacts.modes import parse_mode
+from fedbus.artifacts.quantities import quantity_of
+from fedbus.artifacts.suggested_build import describe_suggested, missing_package
+from fedbus.data.class_names import as_given, read_class_names
+from fedbus.data.dataset import ExampleFormat, load_dataset
+
+if TYPE_CHECKING:
+    from fedbus.artifacts.build import Buildable
+
+app = typer.Typer(
+    help="Build and inspect training artifacts, the form of a model that clients train.", no_args_is_help=True
+)
+
+
+_ONNXRUNTIME_BUILDS = {
+    ORT_TRAINING: "training build (1.19)",
+    STEP: "standard builds (native, WebAssembly, WebGPU)",
+    STEP_HALF: "WebGPU in float16",
+}
+"""Builds of onnxruntime that can train with the artifacts, by engine."""
+
+
+_SHOWN_NAMES = 4
+"""Number of parameters or layers that fit into a line."""
+
+
+WINDOW = 64
+"""Default context length of a language model in tokens."""
+
+
+class OptimizerKind(StrEnum):
+    """Optimizer of a training step."""
+
+    SGD = "sgd"
+    MOMENTUM = "momentum"
+    ADAMW = "adamw"
+
+
+class BackboneDtype(StrEnum):
+    """Data type in which the frozen layers are stored."""
+
+    FLOAT32 = "float32"
+    FLOAT16 = "float16"
+    INT8 = "int8"
+
+
+@app.callback()
+def _artifacts() -> None:
+    """Build and inspect training artifacts, the form of a model that clients train."""
+
+
+@app.command(cls=AliasCommand)
+def build(
+    directory: Annotated[Path, typer.Option("--out", "-o", help="Folder for the artifacts.")],
+    model: Annotated[
+        str | None,
+        typer.Option(
+            "--model",
+            help="Image classifier, text encoder or language model: a name on the Hugging Face hub, a folder that "
+            "save_pretrained, a Trainer or PEFT wrote, or FILE.py:FUNCTION, which returns a fedbus.Model. Default: a "
+            "small model that suits --data.",
+        ),
+    ] = None,
+    data: Annotated[
+        Path | None,
+        typer.Option("--data", help="Dataset folder to train on. Without --model, fedbus suggests one.", exists=True),
+    ] = None,
+    train: Annotated[
+        str | None,
+        typer.Option(
+            "--train",
+            help="Parameters to train: head, head-weight, last-K (the last K layers), lora:R (LoRA of rank R), full, "
+            "or a pattern of parameter names such as '*.bias'. Default for a suggested model: full.",
+        ),
+    ] = None,
+    labels: Annotated[
+        Path | None,
+        typer.Option(
+            "--labels",
+            help="File with class names, or dataset folder. A Hugging Face classifier with other classes gets a "
+            "new head, a fedbus.Model only the names. Language models ignore them. Default: those of --data.",
+            exists=True,
+        ),
+    ] = None,
+    window: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            help="Context length of a language model in tokens, or length of the texts to classify. Default: "
+            f"{WINDOW}, or the length of the texts in --labels.",
+        ),
+    ] = None,
+    optimizer: Annotated[
+        OptimizerKind | None,
+        typer.Option(help="Optimizer of the training steps. Default: sgd, or what suits a suggested model."),
+    ] = None,
+    learning_rate: Annotated[
+        float | None,
+        typer.Option(
+            help="Default learning rate. A run can set another one. Default: 0.03, or what suits a suggested model."
+        ),
+    ] = None,
+    weight_decay: Annotated[
+        float,
+        typer.Option(
+            min=0, help="Decoupled weight decay. Each step multiplies parameters by 1 - learning rate * decay."
+        ),
+    ] = 0.0,
+    clip_norm: Annotated[
+        float | None, typer.Option(help="Clip the gradient to this L2 norm. Default: no clipping.")
+    ] = None,
+    proximal: Annotated[
+        float,
+        typer.Option(
+            min=0, help="Coefficient mu of FedProx, which keeps local models close to the round's model. 0: off."
+        ),
+    ] = 0.0,
+    label_smoothing: Annotated[
+        float, typer.Option(min=0, help="Label smoothing: fraction of the target probability spread over all classes.")
+    ] = 0.0,
+    backbone_dtype: Annotated[
+        BackboneDtype,
+        typer.Option(
+            "--backbone-dtype", help="Precision of the frozen layers. float16 halves the download, int8 quarters it."
+        ),
+    ] = BackboneDtype.FLOAT32,
+    licence: Annotated[
+        str | None, typer.Option(help="Licence of the base model. Default: that of its model card.")
+    ] = None,
+    seed: Annotated[
+        int, typer.Option(min=0, help="Random seed for the initial weights of LoRA and of a new head.")
+    ] = 0,
+) -> None:
+    """Build training artifacts from a model, and check them against PyTorch."""
+    if model is None and data is None:
+        raise typer.BadParameter("name a model, or pass --data for a suggested one", param_hint="'--model'")
+    if model is None and labels is not None:
+        raise typer.BadParameter("a suggested model has the labels of --data", param_hint="'--labels'")
+    if model is not None and train is None:
+        raise typer.BadParameter("say which parameters to train, such as full or head", param_hint="'--train'")
+    try:
+        from fedbus.artifacts.build import build_artifacts
+        from fedbus.artifacts.options import BuildOptions
+        from fedbus.artifacts.suggested_models import suggest_model
+    except ModuleNotFoundError as error:
+        raise missing_package(error) from error
+    base: Buildable
+    if model is not None:
+        source = labels or data
+        window = window or (None if source is None else _text_length(source))
+        with stages() as stage:
+            base = _load_model(
+                model, train or "full", _labels_of(source), window=window, licence=licence, seed=seed, stage=stage
+            )
+        defaults = BuildOptions("full")
+    else:
+        assert data is not None
+        suggested = suggest_model(load_dataset(data, verify=False).manifest, seed=seed)
+        base, defaults = replace(suggested, licence=licence or suggested.licence), suggested.options
+    options = BuildOptions(
+        mode=train or defaults.mode,
+        optimizer=optimizer.value if optimizer else defaults.optimizer,
+        learning_rate=defaults.learning_rate if learning_rate is None else learning_rate,
+        weight_decay=weight_decay,
+        clip_norm=clip_norm,
+        proximal=proximal,
+        label_smoothing=label_smoothing,
+        seed=seed,
+        prefix=backbone_dtype.value,
+    )
+    command = f"fedbus {shlex.join(sys.argv[1:])}"
+    with stages() as stage:
+        manifest = build_artifacts(base, options, directory, command=command, stage=stage)
+    _print(manifest, directory)
+    if model is None and data is not None:
+        for line in describe_suggested(manifest, data, directory):
+            console.print(line, soft_wrap=True)
+
+
+class _Labels(NamedTuple):
+    """Class names for a model. With `quantity`, they are levels of a quantity."""
+
+    classes: tuple[str, ...] | None = None
+    quantity: QuantitySpec | None = None
+    examples: ExampleFormat | None = None
+
+
+def _load_model(
+    model: str,
+    train: str,
+    labels: _Labels,
+    *,
+    window: int | None,
+    licence: str | None,
+    seed: int,
+    stage: Callable[[str], None],
+) -> Buildable:
+    """Load the model to build from. Only Hugging Face models need transformers, which takes seconds to import."""
+    from fedbus.artifacts.model_file import is_function, load_function
+
+    if is_function(model):
+        return load_function(model, licence=licence, seed=seed, **labels._asdict())
+    try:
+        from fedbus.artifacts.base_model import load_base
+        from fedbus.artifacts.language_model import is_language_model, load_language_model
+        from fedbus.artifacts.saved_models import model_folder
+        from fedbus.artifacts.text_classifier import is_text_classifier, load_text_classifier
+    except ModuleNotFoundError as error:
+        raise missing_package(error) from error
+    model = model_folder(model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True))
+    if labels.quantity is None and is_text_classifier(model):
+        frozen = parse_mode(train).kind.startswith("head")
+        return load_text_classifier(
+            model, classes=labels.classes, tokens=window, frozen=frozen, licence=licence, seed=seed
+        )
+    if is_language_model(model):
+        if labels.classes:
+            errors.print(f"{model} predicts the next token and has no classes, so the class names have no effect")
+        return load_language_model(model, tokens=window or WINDOW, licence=licence)
+    if labels.quantity is not None:
+        raise ExportError(
+            f"{model} is a classifier, and the labels are quantities",
+            hint="pass a function that returns a fedbus.Model, or leave out --model for a suggested one",
+        )
+    return load_base(model, licence=licence, classes=labels.classes, seed=seed, stage=stage)
+
+
+def _labels_of(source: Path | None) -> _Labels:
+    """Return the class names in a file, or the labels of a dataset."""
+    if source is None:
+        return _Labels()
+    if not source.is_dir():
+        return _Labels(read_class_names(source))
+    dataset = load_dataset(source, verify=False).manifest
+    return _Labels(dataset.classes, quantity_of(dataset), dataset.form)
+
+
+def _text_length(source: Path) -> int | None:
+    """Return the length of the texts to classify in a dataset, or None if there are none."""
+    manifest = load_dataset(source, verify=False).manifest if source.is_dir() else None
+    return manifest.tokens if manifest is not None and manifest.vocabulary else None
+
+
+@app.command()
+def show(directory: Annotated[Path, typer.Argument(help="Folder of the artifacts.")]) -> None:
+    """Show the contents of an artifact folder, and check its files against their SHA-256 digests."""
+    _print(load_manifest(directory), directory)
+
+
+def _print(manifest: ArtifactManifest, directory: Path) -> None:
+    model, optimizer = manifest.model, manifest.optimizer
+    table = Table(box=None, show_header=False, title=f"{manifest.name} in {directory}", title_justify="left")
+    rows = {
+        "model": f"{model.architecture}, takes {form_of(model)}, licence: {model.licence}",
+        **_labels_row(model),
+        "trains": f"{manifest.mode}: {manifest.trainable_count:,} of {model.parameters_total:,} parameters"
+        f"{_trained_names(manifest)}",
+        "update": f"{manifest.trainable_count * 4:,} bytes",
+        "optimizer": f"{optimizer.kind}, rate {optimizer.learning_rate}, decay {optimizer.weight_decay}, "
+        f"clipping {optimizer.clip_norm or 'off'}, proximal term {optimizer.proximal or 'off'}, "
+        f"label smoothing {manifest.label_smoothing}",
+        "vs PyTorch": _agreement(manifest.build),
+        **_reduced(manifest),
+        "engines": f"onnxruntime's {', '.join(_ONNXRUNTIME_BUILDS.get(name, name) for name in manifest.offered)}",
+    }
+    if activation := manifest.base.get("activation"):
+        loss = "training uses" if manifest.base.get("loss_of_logits") else "its loss gets them, and predictions use"
+        rows["outputs"] = f"the model returns probabilities; {loss} the logits before the {activation}"
+    if isinstance(spots := manifest.base.get("weak_spots"), list):
+        rows["warning"] = "; ".join(map(str, spots))
+    if assumed := assumed_pixels(manifest):
+        rows["pixels"] = assumed
+    if norms := _batch_norms(manifest):
+        rows["batch norm"] = norms
+    if dropouts := manifest.build.dropouts:
+        rows["dropout"] = f"off in {number_of(dropouts, 'layers')}, so that a repeated task gives the same update"
+    if shared := [
+        name for name, original in zip(model.classes, as_given(model.classes), strict=True) if name != original
+    ]:
+        rows["renamed"] = f"{', '.join(shared[:6])}{', …' if len(shared) > 6 else ''}: classes with the same name"
+    for name, value in rows.items():
+        table.add_row(name, value)
+    for role, file in manifest.files.items():
+        table.add_row(role, f"{file.size:,} bytes, {file.sha256[:16]}…")
+    console.print(table, soft_wrap=True)
+
+
+def _trained_names(manifest: ArtifactManifest) -> str:
+    """Return the names of the trained parameters, or of their layers if there are many. Empty if all are trained."""
+    if manifest.trainable_count == manifest.model.parameters_total:
+        return ""
+    names = [tensor.name for tensor in manifest.trainable]
+    if len(names) > _SHOWN_NAMES:
+        names = list(dict.fromkeys(name.rpartition(".")[0] or name for name in names))
+    if len(names) > _SHOWN_NAMES:
+        # The last one shows whether the head is trained.
+        names[_SHOWN_NAMES - 1 : -1] = ["…"]
+    return f": {', '.join(names)}"
+
+
+def _batch_norms(manifest: ArtifactManifest) -> str:
+    """Return where the means and variances of the model's batch norms come from, or "" if it has none."""
+    measured = sum(tensor.name.endswith("running_mean") for tensor in manifest.trainable)
+    recorded = manifest.base.get("untrained_norms")
+    untrained = recorded if isinstance(recorded, int) else 0
+    layers = {
+        "means and variances are measured on each batch, and averaged like weights": measured,
+        "means and variances stay those of the model": (manifest.build.fixed_norms or 0) - untrained,
+        "frozen and never saw an example, so they normalise nothing (use --train full)": untrained,
+    }
+    return "; ".join(f"in {number_of(count, 'layers')}: {text}" for text, count in layers.items() if count > 0)
+
+
+def _labels_row(model: ModelFacts) -> dict[str, str]:
+    if isinstance(model, VectorSpec) and model.quantity is not None:
+        return {"estimates": f"a quantity, in the training data from {model.classes[0]} to {model.classes[-1]}"}
+    more = ", …" if len(model.classes) > 5 else ""
+    return {"classes": f"{len(model.classes)}: {', '.join(model.classes[:5])}{more}"}
+
+
+def _reduced(manifest: ArtifactManifest) -> dict[str, str]:
+    """Return a row about the frozen layers if they are not stored as float32."""
+    if manifest.step is None or (reduced := manifest.step.reduced) is None:
+        return {}
+    same = f"{reduced.same_predictions:.0%} of predictions on random inputs unchanged"
+    return {"frozen layers": f"{reduced.stored}, activations within {reduced.features_error:.1e} of float32, {same}"}
+
+
+def _agreement(build: BuildInfo) -> str:
+    """Return the largest differences between the artifacts and PyTorch."""
+    errors_by_name = {
+        "outputs": build.max_logit_error,
+        "gradients": build.max_gradient_error,
+        "loss": build.max_loss_error,
+        "three steps": build.max_update_error,
+    }
+    return ", ".join(f"{name} within {error:.1e}" for name, error in errors_by_name.items() if error) or "no difference"

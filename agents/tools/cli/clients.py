@@ -1,0 +1,319 @@
+"""``fedbus client`` runs clients that train for a gateway. ``fedbus clients`` lists the connected ones."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import time
+from collections.abc import AsyncIterator, Callable
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import Annotated
+from urllib.parse import urlsplit
+
+import httpx
+import typer
+import websockets
+from rich.table import Table
+
+from fedbus.agents.client.address import Address, GatewayUnreachableError, certificate_problem, why_unreachable
+from fedbus.agents.client.handshake import GatewayRefusedError, check_reachable
+from fedbus.agents.client.settings import ClientSettings
+from fedbus.agents.core.client_protocol.messages import ProtocolError
+from fedbus.agents.runtime.connection import (
+    DEFAULT_GATEWAY_URL,
+    DEFAULT_STORE,
+    InstanceInfo,
+    read_connection,
+    shared_connection,
+    use_running_fedbus,
+)
+from fedbus.agents.runtime.engines import choose
+from fedbus.agents.runtime.proxies import uses_proxy
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.runtime.settings import variable
+from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
+from fedbus.agents.tools.system.chromium import find_chromium
+from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix
+from fedbus.agents.tools.system.local_system import client_commands
+from fedbus.agents.tools.system.processes import supervisor
+from fedbus.bus.client import Bus
+from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.logs import configure
+from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.schemas.tokens import COMMAND_NOTE, new_token
+
+ConnectedClient = dict[str, str | float | None]
+RETRY_S, CHECK_S, ANSWER_S = 0.5, 2.0, 5.0
+"""Seconds between attempts to connect, between checks of the gateway, and to wait for a response of the gateway."""
+REFUSALS = 4
+"""Refusals in a row after which the command gives up if it reads the token from ``.fedbus/connection.json``.
+
+If ``fedbus up`` is started with another token, it writes this token to the file only after its gateway has started."""
+
+
+def _checked_address(url: str) -> str:
+    parts = urlsplit(url)
+    if url and (parts.scheme not in ("http", "https") or not parts.hostname):
+        raise typer.BadParameter(f"{url!r} is not like http://127.0.0.1:8700 or https://fedbus.example")
+    return url
+
+
+Gateway = Annotated[
+    str,
+    typer.Option(
+        "--gateway",
+        envvar=variable(ClientSettings, "url"),
+        callback=_checked_address,
+        help="URL of the gateway. Default: that of the fedbus started in this folder.",
+    ),
+]
+Token = Annotated[
+    str,
+    typer.Option(
+        "--token",
+        envvar=variable(ClientSettings, "join_token"),
+        help="Token that lets the clients join. Default: that of the fedbus started in this folder.",
+    ),
+]
+
+AdminToken = Annotated[
+    str,
+    typer.Option(
+        "--token",
+        envvar=variable(ClientSettings, "admin_token"),
+        help="Token with the role admin. Default: a temporary one, created with the operator's login.",
+    ),
+]
+
+
+def client(
+    native: Annotated[
+        int, typer.Option("--native", min=0, max=MAX_CLIENTS, help="Number of native clients to run.")
+    ] = 0,
+    browser: Annotated[
+        int, typer.Option("--browser", min=0, max=MAX_CLIENTS, help="Number of headless Chromium clients to run.")
+    ] = 0,
+    gateway: Gateway = "",
+    token: Token = "",
+    threads: Threads = None,
+    engine: Annotated[
+        str, typer.Option("--engine", help="Engine of native clients. Default: the fastest that works here.")
+    ] = "",
+    logs: Annotated[Path, typer.Option("--logs", help="Folder for the clients' logs.")] = DEFAULT_STORE / "logs",
+) -> None:
+    """Run clients that train for a gateway until Ctrl-C."""
+    if not native and not browser:
+        raise typer.BadParameter("give a number of clients: --native N or --browser N")
+    if native and engine:
+        choose(engine)
+    if browser:
+        find_chromium()
+    configure("client")
+    if not gateway:
+        # Create connection.json with a token if it is missing. A later fedbus up in this folder accepts the same token.
+        shared_connection()
+    mix = ClientMix(browser, native)
+    # Browser profiles are temporary. Their names contain this process's id, so no later command could use them again.
+    with temporary_folder("client") as store:
+        asyncio.run(until_interrupted(_train(mix, gateway, token, threads, engine, logs, store)))
+
+
+def list_clients(
+    gateway: Gateway = "",
+    token: AdminToken = "",
+    as_json: Annotated[bool, typer.Option("--json", help="Print each client as one line of JSON.")] = False,
+) -> None:
+    """List the clients that are connected to the gateway."""
+    use_running_fedbus()
+    clients = asyncio.run(connected_clients(find_gateway(gateway, token), token))
+    if as_json:
+        for connected in clients:
+            typer.echo(json.dumps(connected))
+        return
+    table = Table(box=None, pad_edge=False, header_style="dim")
+    for name in ("client", "engine", "GFLOP/s"):
+        table.add_column(name, overflow="fold", justify="right" if name == "GFLOP/s" else "left")
+    # The heading needs two lines at this width.
+    table.add_column("current tasks", max_width=len("current"), justify="right")
+    table.add_column("since", overflow="fold")
+    for connected in sorted(clients, key=lambda connected: str(connected["client"])):
+        since = f"{datetime.fromisoformat(str(connected['since'])).astimezone():%H:%M:%S}"
+        speed = "–" if connected["speed"] is None else f"{connected['speed']:.3g}"
+        table.add_row(str(connected["client"]), str(connected["engine"]), speed, str(connected["leases"]), since)
+    console.print(table if clients else "no clients; start one with: fedbus client --native 1")
+
+
+async def connected_clients(gateway: InstanceInfo, token: str) -> list[ConnectedClient]:
+    """Return the clients that are connected to the gateway.
+
+    Args:
+        token: a token with the role admin. If it is empty, a temporary one is created on the bus.
+
+    Raises:
+        GatewayRefusedError: the gateway refuses the token.
+        GatewayUnreachableError: the gateway does not answer.
+        FedbusError: no temporary token can be created, for example because the broker does not answer.
+    """
+    async with administrators_token(token) as admin_token:
+        return await ask_for_clients(gateway, admin_token, is_fresh=not token)
+
+
+async def ask_for_clients(gateway: InstanceInfo, token: str, *, is_fresh: bool) -> list[ConnectedClient]:
+    """Return the connected clients.
+
+    With ``is_fresh``, retry for ``ANSWER_S`` seconds if the gateway refuses the token, because a new token takes a
+    moment to reach the gateway.
+
+    Raises:
+        GatewayRefusedError: the gateway refuses the token.
+        GatewayUnreachableError: the gateway does not answer.
+    """
+    address = address_of(gateway)
+    give_up = time.monotonic() + ANSWER_S
+    async with _http(address, ANSWER_S) as http:
+        while True:
+            try:
+                answer = await http.get(f"{gateway.gateway_url}/clients", headers={"Authorization": f"Bearer {token}"})
+            except httpx.HTTPError as error:
+                if problem := certificate_problem(error):
+                    raise GatewayUnreachableError(f"no gateway at {gateway.gateway_url}: {problem}") from None
+                raise GatewayUnreachableError(
+                    f"the gateway at {gateway.gateway_url} does not answer: {error}", hint="fedbus agent gateway"
+                ) from None
+            if answer.status_code == HTTPStatus.OK:
+                clients: list[ConnectedClient] = answer.json()
+                return clients
+            if not is_fresh or time.monotonic() > give_up or answer.status_code == HTTPStatus.TOO_MANY_REQUESTS:
+                raise GatewayRefusedError(
+                    f"the gateway refuses: {answer.text.strip()[:200]}",
+                    hint="pass a token with the role admin as --token",
+                )
+            await asyncio.sleep(RETRY_S)
+
+
+@contextlib.asynccontextmanager
+async def administrators_token(admin_token: str, *, lasts_s: float = 60.0) -> AsyncIterator[str]:
+    """Yield ``admin_token``. If it is empty, yield a temporary token, which is revoked at the end of the block."""
+    if admin_token:
+        yield admin_token
+        return
+    until = datetime.now(UTC) + timedelta(seconds=lasts_s)
+    token, record = new_token("admin", note=COMMAND_NOTE, expires=until)
+    async with Bus.connect(name="cli", wait_s=CONNECT_S) as bus:
+        await bus.tokens.put(record)
+        try:
+            yield token
+        finally:
+            await bus.tokens.revoke(record.id)
+
+
+def find_gateway(gateway: str, token: str, store: Path = DEFAULT_STORE) -> InstanceInfo:
+    """Return the gateway's address and token.
+
+    An empty ``gateway`` is read from the connection file in ``store``. An empty ``token`` is read from it too,
+    if the file is about the same gateway.
+    """
+    known = read_connection(store)
+    url = gateway or (known.gateway_url if known else "") or DEFAULT_GATEWAY_URL
+    # Never send this folder's token to another gateway.
+    stored_token = known.join_token if known and known.gateway_url == url.rstrip("/") else ""
+    return InstanceInfo(nats_url="nats://unused", gateway_url=url.rstrip("/"), join_token=token or stored_token)
+
+
+async def _train(
+    mix: ClientMix, gateway: str, token: str, threads: int | None, engine: str, logs: Path, store: Path
+) -> None:
+    prefix = f"{os.uname().nodename.split('.')[0][:20]}-{os.getpid()}-"
+    find = partial(find_gateway, gateway, token)
+    while True:
+        target = await reach(find, max_refusals=1 if token else REFUSALS)
+        commands = client_commands(mix, target, store=store, logs=logs, threads=threads, prefix=prefix, engine=engine)
+        async with supervisor() as processes:
+            for command in commands:
+                processes.start(command)
+            console.print(
+                f"connected to {target.gateway_url}: {mix} training; logs in {logs}. Stop with Ctrl-C.", soft_wrap=True
+            )
+            await _until_moved(target, find)
+            # Clients cannot move to another address, so new ones replace them and repeat unfinished tasks.
+            errors.print(f"the gateway has left {target.gateway_url}; restarting the clients", soft_wrap=True)
+
+
+async def reach(find: Callable[[], InstanceInfo], *, max_refusals: int = 1) -> InstanceInfo:
+    """Wait until the gateway accepts clients, and print on standard error why it does not.
+
+    Args:
+        find: returns the address of the gateway. It is called before each attempt.
+        max_refusals: number of refusals in a row after which to give up.
+
+    Raises:
+        GatewayRefusedError: the gateway has refused ``max_refusals`` times in a row.
+    """
+    refused, reminder = 0, ThrottledLog(lambda line: errors.print(line, soft_wrap=True))
+    while True:
+        target = find()
+        try:
+            await check_reachable(address_of(target))
+            return target
+        except GatewayRefusedError as error:
+            refused += 1
+            if refused >= max_refusals:
+                raise GatewayRefusedError(
+                    f"the gateway at {target.gateway_url} refuses: {error.message}", hint=error.hint
+                ) from None
+            reason = error.message
+        except (OSError, TimeoutError, ProtocolError, websockets.WebSocketException) as error:
+            refused, reason = 0, why_unreachable(error)
+        reminder.waits(f"waiting for the gateway at {target.gateway_url}: {reason}")
+        await asyncio.sleep(RETRY_S)
+
+
+async def _accepts_clients(target: InstanceInfo) -> bool:
+    try:
+        await check_reachable(address_of(target))
+    except (GatewayRefusedError, OSError, TimeoutError, ProtocolError, websockets.WebSocketException):
+        return False
+    return True
+
+
+def address_of(target: InstanceInfo) -> Address:
+    """Return what clients need to connect to this gateway."""
+    return Address(target.gateway_url, target.join_token, ClientSettings().ca)
+
+
+def _http(gateway: Address, timeout_s: float) -> httpx.AsyncClient:
+    return httpx.AsyncClient(timeout=timeout_s, verify=gateway.http_tls(), trust_env=uses_proxy(gateway.url))
+
+
+async def _until_moved(target: InstanceInfo, find: Callable[[], InstanceInfo]) -> None:
+    """Print a line when the gateway disconnects or comes back. Return when a new one has replaced it.
+
+    This is the case if ``find`` returns another address or token, and clients cannot join with the old ones. Before
+    that, the clients reconnect by themselves.
+    """
+    connected, url = True, target.gateway_url
+    async with _http(address_of(target), CHECK_S) as http:
+        while True:
+            await asyncio.sleep(CHECK_S)
+            if find() != target and not await _accepts_clients(target):
+                return
+            try:
+                # A proxy answers with an error status while its gateway is away.
+                if (answer := await http.get(f"{url}/healthz")).is_error:
+                    raise httpx.HTTPError(f"HTTP {answer.status_code}")
+            except httpx.HTTPError as error:
+                if connected:
+                    errors.print(
+                        f"lost the gateway at {url}: {why_unreachable(error)}; the clients keep trying", soft_wrap=True
+                    )
+                connected = False
+            else:
+                if not connected:
+                    console.print(f"connected to {url} again", soft_wrap=True)
+                connected = True

@@ -1,0 +1,159 @@
+"""Messages about prepared datasets: what they contain, what was skipped, and which command comes next."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.runtime.run_control.data_preparation import Preparation, PreparedData, Progress
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.progress_bar import busy_with, progress_bar
+from fedbus.data.dataset import USERS, DatasetManifest
+from fedbus.data.files import printable, some_of
+from fedbus.data.image_format import ImageFormat
+from fedbus.data.tables.schema import QuantityLabel
+
+SHOWN = 10
+"""Maximum number of names or skipped files that a message lists."""
+HELD_OUT_SHARE = 0.2
+"""Share of the examples to hold out in the suggested commands."""
+_OPTIONS = {"speaker": "user-pattern"}
+"""Options of the command line whose names differ from those in `SourceOptions`."""
+ARTIFACTS = "vit-head"
+"""Artifact folder in the suggested commands."""
+
+
+def print_line(text: str) -> None:
+    """Print a line, with control characters in file names escaped."""
+    console.print(printable(text), soft_wrap=True)
+
+
+def print_names(heading: str, names: Sequence[str]) -> None:
+    """Print the first ``SHOWN`` names after a heading, or nothing if there are no names."""
+    if names:
+        print_line(f"{heading} {some_of(names, SHOWN)}")
+
+
+def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = True) -> None:
+    """Print the size of a dataset, its unlabelled examples, its empty classes, and the files that were skipped.
+
+    ``with_labels`` is false if the dataset gets its labels later.
+    """
+    unlabelled = [entry.source for entry in manifest.images if entry.label is None]
+    labelled = len(manifest.images) - len(unlabelled)
+    size = f"{out}: {len(manifest.images)} {manifest.form}"
+    is_quantity = manifest.table is not None and isinstance(manifest.table.label, QuantityLabel)
+    if not with_labels:
+        print_line(size)
+    elif is_quantity:
+        print_line(f"{size}, each with a quantity")
+    elif manifest.classes:
+        # A short list of classes reveals misspelt ones.
+        named = f": {some_of(manifest.classes)}" if len(manifest.classes) <= SHOWN else ""
+        share = "all" if not unlabelled else labelled or "none"
+        print_line(f"{size}, {share} labelled with one of {number_of(len(manifest.classes), 'classes')}{named}")
+    else:
+        print_line(f"{size}, without labels. To add labels, use a folder for each class, or a labeller for the run.")
+    # A dataset without any label is meant for a labeller. A quantity may have levels that no example of a part has.
+    if with_labels and labelled and not is_quantity:
+        print_names("  without a label:", unlabelled)
+        seen = {entry.label for entry in manifest.images}
+        print_names("  no example of:", [name for name in manifest.classes if name not in seen])
+    for skipped in manifest.skipped[:SHOWN]:
+        print_line(f"  skipped {skipped.source}: {skipped.reason}")
+    if len(manifest.skipped) > SHOWN:
+        print_line(f"  and {len(manifest.skipped) - SHOWN} more; the manifest lists all")
+
+
+def print_prepared(prepared: PreparedData) -> None:
+    """Print the datasets that were written, and the notes on them."""
+    for manifest, folder in zip(prepared.manifests, prepared.folders, strict=True):
+        print_summary(manifest, folder)
+    for note in prepared.notes:
+        print_line(note)
+
+
+def suggest_training(request: Preparation, prepared: PreparedData) -> None:
+    """Print the command that trains on a dataset. If no examples are held out, first print the command that does that.
+
+    If images lost colours or pixels that a new model can use, that command also prepares them in a larger format.
+
+    No training is suggested for data that fedbus suggests no model for: those with fewer than two classes, and texts
+    for language models.
+    """
+    manifest, suitable, is_divided = prepared.manifests[0], prepared.suitable, len(prepared.folders) > 1
+    has_labels = any(entry.label is not None for entry in manifest.images)
+    is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and has_labels
+    if suitable is not None and manifest.image is not None:
+        print_line(
+            f"These images were reduced to {_described(manifest.image)}, as the default model takes them. To keep "
+            f"{_described(suitable)} for a new model:"
+        )
+        held_out = request.held_out or (HELD_OUT_SHARE if is_trainable and not is_divided else None)
+        print_line(f"  {prepare_command(replace(request, held_out=held_out, for_new_model=True))}")
+    if not is_trainable:
+        return
+    if suitable is not None:
+        print_line("Then train on them:")
+    elif not is_divided:
+        print_line("To train on these data, hold out examples for the evaluation:")
+        print_line(f"  {prepare_command(replace(request, held_out=HELD_OUT_SHARE))}")
+    else:
+        print_line("To train on these data:")
+    print_line(f"  {shlex.join(['fedbus', 'demo', '--data', str(request.out / USERS)])}")
+
+
+def _described(image: ImageFormat) -> str:
+    return f"{image.width} x {image.height} {'grey pixels' if image.channels == 1 else 'pixels in colour'}"
+
+
+def suggest_build(request: Preparation, dataset: Path) -> None:
+    """Print the commands that build a large model for the classes of images, and prepare the images for it."""
+    users = shlex.quote(str(dataset))
+    print_line("To train a large model instead, build it for these classes, and prepare the images again for it:")
+    print_line(f"  fedbus artifacts build --model {DEFAULT_MODEL} --train head --labels {users} -o {ARTIFACTS}")
+    print_line(f"  {prepare_command(replace(request, model=Path(ARTIFACTS), for_new_model=False))}")
+
+
+def prepare_command(request: Preparation) -> str:
+    """Return the command line of a preparation, with all options that are set."""
+    command = ["fedbus", "data", "prepare", str(request.source), "-o", str(request.out)]
+    options = {
+        "artifacts": request.model,
+        "held-out": request.held_out,
+        "like": request.like,
+        "for-new-model": request.for_new_model or None,
+        "seed": request.seed or None,
+        "licence": None if request.licence == Preparation.licence else request.licence,
+        **{_OPTIONS.get(name, name.replace("_", "-")): value for name, value in vars(request.options).items()},
+    }
+    for option, value in options.items():
+        if isinstance(value, bool):
+            command.append(f"--{option}" if value else f"--no-{option}")
+        elif value is not None:
+            values = [value] if isinstance(value, str | int | float | Path) else value
+            command += [part for one in values for part in (f"--{option}", str(one))]
+    return shlex.join(command)
+
+
+@contextmanager
+def progress_of_steps(*, at_first: str = "") -> Iterator[Progress]:
+    """Show a progress bar for each step of a preparation, one after the other, and ``at_first`` before them."""
+    with ExitStack() as stack:
+        if at_first:
+            stack.enter_context(busy_with(at_first))
+        bars: dict[str, Callable[[int, int | None], None]] = {}
+
+        def show(label: str, done: int, total: int | None) -> None:
+            if label not in bars:
+                stack.close()
+                bars.clear()
+                bars[label] = stack.enter_context(progress_bar(label))
+            bars[label](done, total)
+
+        yield show

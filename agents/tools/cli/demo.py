@@ -1,0 +1,299 @@
+"""``fedbus demo``: a complete federated run on this machine, from starting the broker to the report."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE_DECAY, RunConfig
+from fedbus.agents.core.views.best import best_round, rounds_in
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.labeller.providers import check_provider
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.connection import shared_connection
+from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.runtime.run_control.model_defaults import demo_strategy
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
+from fedbus.agents.runtime.tasks import background
+from fedbus.agents.tools.analysis.model_export import (
+    INFERENCE,
+    ExportFormat,
+    check_model_outputs,
+    fetched_model,
+    write_model,
+)
+from fedbus.agents.tools.analysis.report import check_report_outputs
+from fedbus.agents.tools.analysis.summary_recording import record_run
+from fedbus.agents.tools.cli import options as o
+from fedbus.agents.tools.cli.console import console, errors, print_notice
+from fedbus.agents.tools.cli.demo_data import is_prepared, label_held_out, prepare_source
+from fedbus.agents.tools.cli.expected_time import expected_first_round
+from fedbus.agents.tools.cli.long_running import INTERRUPTED, Threads, until_interrupted
+from fedbus.agents.tools.cli.progress_bar import busy_with
+from fedbus.agents.tools.cli.report import make_report
+from fedbus.agents.tools.cli.run_config_options import DataOptions, fit_to_data, is_given, make_config, parse_labeller
+from fedbus.agents.tools.cli.run_display import run_display
+from fedbus.agents.tools.cli.run_source import RECORDING
+from fedbus.agents.tools.cli.serve import given_clients
+from fedbus.agents.tools.cli.stall_diagnosis import stall_diagnosis
+from fedbus.agents.tools.cli.started_clients import StartedClients
+from fedbus.agents.tools.cli.unfinished_demo import DATA, STATE, demo_folder
+from fedbus.agents.tools.cli.watch import follow_to_the_end
+from fedbus.agents.tools.system.chromium import check_page, find_chromium
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import running_system
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.logs import configure
+from fedbus.bus.recording.files import check_recording_output
+from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.data.errors import PreparationError
+from fedbus.data.files import size_text
+
+NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
+"""This message names no command, because other commands do not find the gateway of a demo."""
+MOST_RECORDED_BYTES = 256 << 20
+"""Largest size of all updates that a demo records."""
+NEWEST = "newest"
+"""Folder of the newest model, if another one is the best."""
+
+
+def demo(
+    context: typer.Context,
+    users: o.Users = 100,
+    examples: o.Examples = 20,
+    rounds: o.Rounds = 10,
+    clients: Annotated[
+        str,
+        typer.Option(
+            "--clients",
+            help="Clients to start, such as native:2 or browser:1,native:1. Default: browser:2 if Chromium is "
+            "installed (browser:1 with --model), else native:2.",
+        ),
+    ] = "",
+    seed: o.Seed = 0,
+    quorum: o.Quorum = 1.0,
+    fraction: o.Fraction = 1.0,
+    buffer: o.Buffer = None,
+    period: o.Period = None,
+    staleness_exponent: o.StalenessExponent = None,
+    max_staleness: o.MaxStaleness = None,
+    out: Annotated[
+        Path | None,
+        typer.Option("--out", help="Folder for the report, the recording and the model. Default: runs/RUN."),
+    ] = None,
+    model: Annotated[
+        str | None,
+        typer.Option(
+            "--model",
+            help="Pretrained image classifier to train: a name on the Hugging Face hub, such as "
+            f"{DEFAULT_MODEL}, or a folder written by save_pretrained. It is built once, and kept.",
+        ),
+    ] = None,
+    artifacts: o.Artifacts = o.ARTIFACTS,
+    data: Annotated[
+        Path,
+        typer.Option(
+            "--data",
+            help="Photos, a table or texts, of which a fifth is held out for the evaluation; or a dataset folder that "
+            "fedbus data prepare wrote.",
+        ),
+    ] = o.DATA,
+    held_out: o.HeldOut = None,
+    labeller: o.Labeller = "truth",
+    label_model: o.LabelModel = o.LABEL_MODEL,
+    label_noise: o.LabelNoise = None,
+    partition: o.Partition = "in-order",
+    learning_rate: o.LearningRate = None,
+    learning_rate_decay: o.LearningRateDecay = LEARNING_RATE_DECAY,
+    epochs: o.Epochs = None,
+    train_on: o.TrainOn = None,
+    batch_size: o.BatchSize = None,
+    time_limit: o.TimeLimit = None,
+    encoding: o.Encoding = "float32",
+    clip_to_median: o.ClipToMedian = 0.0,
+    strategy: o.StrategyName = None,
+    strategy_set: o.StrategySet = None,
+    deadline: o.Deadline = 300.0,
+    threads: Threads = None,
+    port: Annotated[
+        int, typer.Option("--port", min=0, max=65_535, help="Port of the dashboard. 0: any free port.")
+    ] = 0,
+) -> None:
+    """Train once on this machine, and write a report. Exit with 0 if the run completed.
+
+    This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, the same command
+    continues.
+    """
+    if model is not None and is_given(context, "artifacts"):
+        raise typer.BadParameter("--model builds a model, and --artifacts names one; leave out one of them")
+    if model is not None and (not is_given(context, "data") or is_prepared(data)):
+        raise typer.BadParameter(
+            "--model needs photos (--data FOLDER); for a prepared dataset, build the model with fedbus artifacts build"
+        )
+    if is_given(context, "data") and not data.exists():
+        raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
+    parse_labeller(labeller)
+    # Each tab would hold a copy of a pretrained model, so a single one uses all cores.
+    mix = given_clients(clients) if clients else default_clients(browsers=1 if model else 2)
+    if model and mix == ClientMix(browser=1):
+        threads = threads or available_cores()
+    if mix.browser:
+        find_chromium()
+        check_page()
+    configure("demo")
+    check_provider(labeller, LabellerSettings())
+    with demo_folder(out, context.params) as (run, out, continues):
+        check_report_outputs(out)
+        check_recording_output(out / RECORDING)
+        check_model_outputs(out)
+        if continues:
+            console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
+        is_new, built = is_given(context, "data") and not is_prepared(data), None
+        if is_new:
+            data, built = prepare_source(data, out / DATA, model=model, has_labels=labeller == "truth", seed=seed)
+        artifacts, users, examples, partition = fit_to_data(
+            context, data, DataOptions(artifacts, users, examples, partition), artifacts=built
+        )
+        if strategy is None and (strategy := demo_strategy(data, artifacts)):
+            console.print(f"the demo uses --strategy {strategy}, which forgets less than fedavg", soft_wrap=True)
+        config = make_config(
+            artifacts=artifacts,
+            data=data,
+            users=users,
+            images=examples,
+            rounds=rounds,
+            seed=seed,
+            quorum=quorum,
+            fraction=fraction,
+            buffer=buffer,
+            period=period,
+            staleness_exponent=staleness_exponent,
+            max_staleness=max_staleness,
+            labeller=labeller,
+            label_model=label_model,
+            label_noise=label_noise,
+            deadline=deadline,
+            learning_rate=learning_rate,
+            learning_rate_decay=learning_rate_decay,
+            epochs=epochs,
+            select=train_on,
+            batch_size=batch_size,
+            time_limit=time_limit,
+            encoding=encoding,
+            clip_to_median=clip_to_median,
+            strategy=strategy,
+            strategy_set=strategy_set,
+        )
+        labelled = label_held_out(data, config.labelling) if is_new and config.labelling.provider != "truth" else 1.0
+        sources = RunSources(artifacts, data, held_out, partition)
+        # Find errors in the data before anything is started.
+        read = read_sources(config, sources)
+        if not continues and (expected := expected_first_round(config, sources, read, mix, labelled)):
+            console.print(expected, soft_wrap=True)
+        status = asyncio.run(until_interrupted(_demo(run, config, sources, mix, out, threads=threads, port=port)))
+        if status is None:
+            errors.print(
+                f"{run}: stopped. Its logs are in {out / 'logs'}. Type the same command to continue.", soft_wrap=True
+            )
+            raise typer.Exit(INTERRUPTED)
+    if status != "completed":
+        raise typer.Exit(1)
+
+
+def default_clients(browsers: int = 2) -> ClientMix:
+    """Return browser clients. Without Chromium or the dashboard, print why and return two native clients."""
+    try:
+        find_chromium()
+        check_page()
+    except FedbusError as error:
+        console.print(f"{error.message}: two native clients train instead ({error.hint})", soft_wrap=True)
+        return ClientMix(native=2)
+    return ClientMix(browser=browsers)
+
+
+def written_models(view: RunView) -> dict[Path, tuple[int, str]]:
+    """Return the round of each model that the demo writes, with a description, by the folder below that of the demo.
+
+    The first one is the best model that a round produced, even if the base model is better. The newest follows, if it
+    is another one.
+    """
+    rounds = {round_.number: round_.evaluation for round_ in view.rounds.values() if round_.published_at}
+    if not rounds:
+        return {}
+    newest = max(rounds)
+    best = best_round(rounds_in(evaluation)[1] for evaluation in rounds.values() if evaluation)
+    if best is None:
+        return {Path(): (newest, f"the model of round {newest}")}
+    is_worse = view.best is not None and view.best.round == 0
+    rank = "the best that was trained" if is_worse else "the best one"
+    models = {Path(): (best.round, f"the model of round {best.round}, {rank}")}
+    return models if best.round == newest else models | {Path(NEWEST): (newest, f"the newest model (round {newest})")}
+
+
+async def _demo(
+    run: str, config: RunConfig, sources: RunSources, mix: ClientMix, out: Path, *, threads: int | None, port: int
+) -> str:
+    """Run the demo and return the run's final status."""
+    console.print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
+    # With the same tokens, a tab that stayed open during an interruption continues.
+    agreed = shared_connection(out / STATE)
+    async with running_system(out / STATE, out / "logs", gateway_port=port, agreed=agreed) as system:
+        console.print(f"clients {mix}; dashboard: {system.connection.page(f'runs/{run}')}", soft_wrap=True)
+        system.start_clients(mix, threads=threads)
+        started_clients = StartedClients(mix, out / "logs", none_started=NO_CLIENT)
+        async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
+            started = await _started(bus, run, config, sources)
+            # The report's table repeats the last frame, so the frame is erased.
+            with run_display(run, stays=False) as display:
+                async with (
+                    stall_diagnosis(bus, display.view, started_clients.none_joined, out / "logs") as diagnosis,
+                    background(diagnosis.report_when_quiet(display.show_missing)),
+                    background(started_clients.report_failures(print_notice)),
+                ):
+                    finished = await follow_to_the_end(bus, run, display)
+            await _record(bus, display.view, out / RECORDING)
+            models = written_models(display.view)
+            note = "; ".join(f"{folder / INFERENCE}: {about}" for folder, (_, about) in models.items())
+            await make_report(bus, run, out, clients=mix, note=note)
+            console.print(str(out / RECORDING), soft_wrap=True)
+            if not models:
+                console.print(f"no round produced a model, so {INFERENCE} was not written")
+            for folder, (number, _) in models.items():
+                with busy_with(f"writing {folder / INFERENCE}"):
+                    async with fetched_model(bus, started, number) as model:
+                        paths = await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
+                console.print(*paths, sep="\n", soft_wrap=True)
+    return finished.status
+
+
+async def _record(bus: Bus, view: RunView, path: Path) -> None:
+    """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
+    assert view.started is not None
+    size = view.started.base_model.size * sum(round_.submitted for round_ in view.rounds.values())
+    is_large = size > MOST_RECORDED_BYTES
+    with busy_with(f"writing {path.name}"):
+        await record_run(bus, view.run, path, include="summary" if is_large else "replay")
+    if is_large:
+        console.print(
+            f"{path.name} lacks the updates, which have {size_text(size)} and which only a replay needs",
+            soft_wrap=True,
+        )
+
+
+async def _started(bus: Bus, run: str, config: RunConfig, sources: RunSources) -> RunStarted:
+    """Start the run and its first round, unless that happened before an interruption."""
+    stored = await bus.find(events_of_type(RunStarted.TYPE, run))
+    if stored is not None and isinstance(stored.event.data, RunStarted):
+        started = stored.event.data
+    else:
+        with busy_with("storing data and model"):
+            started = await start_run(bus, run, config, sources)
+    await bus.publish(RoundStarted(run=run, round=1))
+    return started

@@ -1,0 +1,191 @@
+"""``fedbus dlq``: inspect and retry dead letters."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Annotated
+
+import typer
+from rich.table import Table
+
+from fedbus.agents.runtime.connection import use_running_fedbus
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.runtime.run_control.settled_rounds import why_settled
+from fedbus.agents.tools.cli.console import console
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.stream.dead_letters import DeadLetter
+from fedbus.bus.workers.retries import DeadLetterMalformedError, DeadLetterUnclaimedError, Retry
+
+SHOWN_BYTES = 4_000
+"""Bytes of an event that ``dlq show`` prints at most, so that a large event does not fill the terminal."""
+FIRST_SHOWN, NEWEST_SHOWN = 20, 80
+"""Numbers of the oldest and newest dead letters that ``dlq list`` shows without ``--all``."""
+app = typer.Typer(no_args_is_help=True, help="Inspect and retry dead letters: events that an agent could not process.")
+
+
+class DeadLetterUnknownError(FedbusError):
+    """No dead letter has this sequence."""
+
+    code = "letter_unknown"
+
+
+@app.command("list")
+def dlq_list(
+    all_: Annotated[
+        bool,
+        typer.Option(
+            "--all", help=f"Show all dead letters, not only the oldest {FIRST_SHOWN} and newest {NEWEST_SHOWN}."
+        ),
+    ] = False,
+) -> None:
+    """List dead letters with the reasons why processing failed."""
+    use_running_fedbus()
+    table = Table(box=None, pad_edge=False, header_style="dim")
+    for name in ("sequence", "when", "agent", "event and reason"):
+        table.add_column(name, overflow="fold")
+    letters, count = asyncio.run(_listed(all_=all_))
+    for letter in letters:
+        table.add_row(
+            str(letter.sequence),
+            f"{letter.time.astimezone():%m-%d %H:%M:%S}",
+            letter.consumer,
+            f"{letter.subject}: {letter.reason}{_retried(letter)}{_dropped(letter)}",
+        )
+    console.print(table if letters else "no dead letters")
+    if count > len(letters):
+        console.print(f"{count - len(letters)} more between the oldest and the newest (--all shows them)")
+
+
+def _retried(letter: DeadLetter) -> str:
+    return f" (retried at {letter.retry_at.astimezone():%H:%M:%S})" if letter.retry_at else ""
+
+
+def _dropped(letter: DeadLetter) -> str:
+    return f" ({letter.unkept} similar ones before it were not kept)" if letter.unkept else ""
+
+
+@app.command("show")
+def dlq_show(
+    sequence: Annotated[int, typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")],
+) -> None:
+    """Show a dead letter with its data."""
+    use_running_fedbus()
+    for letter in _with_sequence(asyncio.run(_dead_letters()), sequence):
+        console.print(f"{letter.subject}: {letter.reason}", soft_wrap=True)
+        console.print(letter.body[:SHOWN_BYTES].decode(errors="replace"), soft_wrap=True)
+
+
+@app.command("retry")
+def dlq_retry(
+    sequence: Annotated[
+        int | None, typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")
+    ] = None,
+    all_: Annotated[bool, typer.Option("--all", help="Retry all dead letters that are valid events.")] = False,
+) -> None:
+    """Send a dead letter to its agent again. It leaves the list once the agent has processed it.
+
+    A round request that the dispatcher rejected is removed instead if its run has ended or does not exist, or if the
+    round has started since.
+    """
+    if (sequence is None) != all_:
+        raise typer.BadParameter("give a sequence or --all")
+    use_running_fedbus()
+    asyncio.run(_retry(sequence))
+
+
+async def _retry(sequence: int | None) -> None:
+    async with Bus.connect(name="dlq", wait_s=CONNECT_S) as bus:
+        letters = await bus.dead_letters()
+        if sequence is not None:
+            for letter in _with_sequence(letters, sequence):
+                if not await _removed(bus, letter):
+                    _print_retry(letter, await bus.retry(letter))
+            return
+        removed = failed = 0
+        for letter in letters:
+            if await _removed(bus, letter):
+                removed += 1
+                continue
+            try:
+                _print_retry(letter, await bus.retry(letter))
+            except (DeadLetterMalformedError, DeadLetterUnclaimedError) as error:
+                console.print(f"{error.message} ({error.hint}) [{error.code}]", soft_wrap=True)
+                failed += 1
+        obsolete = f" {removed} removed," if removed else ""
+        console.print(f"{len(letters) - removed - failed} dead letters retried,{obsolete} {failed} cannot be retried")
+
+
+@app.command("remove")
+def dlq_remove(
+    sequence: Annotated[
+        int | None, typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")
+    ] = None,
+    reason: Annotated[str, typer.Option("--reason", help="Reason why the event need not be processed.")] = "",
+    malformed: Annotated[
+        bool,
+        typer.Option("--malformed", help="Remove all messages that an agent or an older edge site could not read."),
+    ] = False,
+) -> None:
+    """Remove a dead letter from the list without processing its event, such as an invalid message."""
+    if (sequence is None) != malformed:
+        raise typer.BadParameter("give a sequence or --malformed")
+    use_running_fedbus()
+    asyncio.run(_remove(sequence, reason or "removed by an operator"))
+
+
+async def _remove(sequence: int | None, reason: str) -> None:
+    async with Bus.connect(name="dlq", wait_s=CONNECT_S) as bus:
+        letters = await bus.dead_letters()
+        if sequence is not None:
+            for letter in _with_sequence(letters, sequence):
+                await bus.settle(letter, reason)
+                console.print(f"{sequence} removed: {letter.subject}", soft_wrap=True)
+            return
+        malformed = [letter for letter in letters if not letter.consumer]
+        for letter in malformed:
+            await bus.settle(letter, reason)
+        console.print(f"{len(malformed)} removed, {len(letters) - len(malformed)} other dead letters stay")
+
+
+async def _removed(bus: Bus, letter: DeadLetter) -> bool:
+    """Remove a dead letter if a retry would be pointless, and print why. Return whether it was removed."""
+    if (reason := await why_settled(bus, letter)) is None:
+        return False
+    await bus.settle(letter, reason)
+    console.print(f"{letter.sequence} is obsolete and was removed: {reason}", soft_wrap=True)
+    return True
+
+
+def _print_retry(letter: DeadLetter, retry: Retry) -> None:
+    if retry.asked:
+        console.print(f"{letter.sequence} sent to {', '.join(retry.asked)} again")
+    if retry.asked_before:
+        console.print(
+            f"{letter.sequence} was already sent to {', '.join(retry.asked_before)} again and is not processed yet"
+        )
+
+
+def _with_sequence(letters: list[DeadLetter], sequence: int) -> list[DeadLetter]:
+    """Return the dead letters of an event, one for each agent that could not process it.
+
+    Raises:
+        DeadLetterUnknownError: the event has no dead letter.
+    """
+    if matching := [letter for letter in letters if letter.sequence == sequence]:
+        return matching
+    raise DeadLetterUnknownError(f"there is no dead letter {sequence}", hint="fedbus dlq list shows all")
+
+
+async def _listed(*, all_: bool) -> tuple[list[DeadLetter], int]:
+    """Return the dead letters to show, and the number of all dead letters."""
+    if all_:
+        letters = await _dead_letters()
+        return letters, len(letters)
+    async with Bus.connect(name="dlq", wait_s=CONNECT_S, create_streams=False) as bus:
+        return await bus.list_dead_letters(FIRST_SHOWN, NEWEST_SHOWN)
+
+
+async def _dead_letters() -> list[DeadLetter]:
+    async with Bus.connect(name="dlq", wait_s=CONNECT_S, create_streams=False) as bus:
+        return await bus.dead_letters()

@@ -1,0 +1,99 @@
+"""``fedbus evaluate``: compare two models on a dataset, without a broker."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from rich.table import Table
+
+from fedbus.agents.core.views.metric import ACCURACY, error_text, metric_in
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.tools.analysis.compare import Comparison
+from fedbus.agents.tools.analysis.report.table import percent
+from fedbus.agents.tools.cli.console import console
+
+MAX_CLASS_ROWS = 40
+"""Maximum number of classes in the table. If there are more, the table shows those with the largest
+losses and gains, half of each."""
+
+
+def evaluate(
+    model: Annotated[
+        list[Path],
+        typer.Option(
+            "--model",
+            help="Model to compare; give this option twice. An ONNX file of fedbus model export or an artifact folder. "
+            "With --artifacts also a folder in Hugging Face format, or a file of parameters (.f32 or .safetensors).",
+        ),
+    ],
+    data: Annotated[Path, typer.Option("--data", help="Dataset folder, or a file of examples with labels.")],
+    artifacts: Annotated[
+        Path,
+        typer.Option(
+            "--artifacts",
+            help="Artifacts for --model, if that is a folder in Hugging Face format or a file of parameters.",
+        ),
+    ] = DEFAULT_ARTIFACTS,
+    out: Annotated[
+        Path | None, typer.Option("--out", "-o", help="Write comparison.json and comparison.svg to this folder.")
+    ] = None,
+    json: Annotated[bool, typer.Option("--json", help="Print JSON instead of a table.")] = False,
+) -> None:
+    """Compare two models on labelled examples: accuracy, loss, and accuracy per class, or R² for quantities."""
+    if len(model) != 2:
+        raise typer.BadParameter(f"give --model twice, not {len(model)} times")
+    # Import it here, because the engine takes seconds to import, and fedbus --help imports this module.
+    from fedbus.agents.tools.analysis.model_comparison import check_comparison_outputs, compare_models, write_comparison
+
+    if out is not None:
+        check_comparison_outputs(out)
+    result = compare_models(model[0], model[1], data, artifacts=artifacts)
+    if out is not None:
+        write_comparison(result, out)
+    if json:
+        typer.echo(result.model_dump_json(indent=2, ensure_ascii=True))
+    else:
+        for letter, path in (("A", result.a.name), ("B", result.b.name)):
+            console.print(f"{letter}: {path}", soft_wrap=True)
+        console.print(comparison_table(result))
+        if out is not None:
+            typer.echo(out / "comparison.json")
+            typer.echo(out / "comparison.svg")
+
+
+def comparison_table(result: Comparison) -> Table:
+    """Return a table with accuracy and loss of both models, and the accuracy of up to ``MAX_CLASS_ROWS`` classes.
+
+    For models that estimate a quantity, return a table with R², mean absolute error and loss.
+    """
+    table = Table()
+    for heading in ("", "A", "B", "change"):
+        table.add_column(heading, justify="left" if not heading else "right")
+    a, b = result.a.score, result.b.score
+    metric = metric_in(a)
+    table.add_row(metric.name, metric.text(a.value), metric.text(b.value), metric.change(b.value - a.value))
+    table.add_row("loss", f"{a.loss:.4f}", f"{b.loss:.4f}", f"{b.loss - a.loss:+.4f}")
+    if a.mean_absolute_error is not None and b.mean_absolute_error is not None:
+        first, second = a.mean_absolute_error, b.mean_absolute_error
+        change = f"{'-' if second < first else '+'}{error_text(abs(second - first))}"
+        table.add_row("mean error", error_text(first), error_text(second), change)
+        table.caption = f"{result.images} examples; the mean error is in the unit of the label"
+        return table
+    table.add_row("only this model right", str(result.only_a_right), str(result.only_b_right), "", end_section=True)
+    rows = [
+        (name, x, y)
+        for name, x, y in zip(result.classes, result.a.by_class.per_class, result.b.by_class.per_class, strict=True)
+        if x is not None and y is not None
+    ]
+    rows.sort(key=lambda row: row[1] - row[2])
+    if len(rows) > MAX_CLASS_ROWS:
+        rows = rows[: MAX_CLASS_ROWS // 2] + rows[-MAX_CLASS_ROWS // 2 :]
+    for name, x, y in rows:
+        table.add_row(name, percent(x), percent(y), ACCURACY.change(y - x))
+    table.caption = (
+        f"{result.images} images: {result.both_right} both right, {result.both_wrong} both wrong, "
+        f"{result.same_prediction} same predictions"
+    )
+    return table

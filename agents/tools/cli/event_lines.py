@@ -1,0 +1,168 @@
+"""Describe each event of a run in one line. A live display has lines for more events than a log."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import (
+    HARMLESS_REJECTIONS,
+    EvaluationFailed,
+    ImagesLabelled,
+    ModelEvaluated,
+    ModelPublished,
+    RoundClosed,
+    RoundExtended,
+    RoundFailed,
+    RoundPlanned,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+    UpdateRejected,
+    UpdateSubmitted,
+)
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, noun_for_examples
+from fedbus.agents.core.views.best import choice_note, is_clearly_worse
+from fedbus.agents.core.views.metric import ACCURACY, error_text, metric_in, metric_of
+from fedbus.agents.core.views.run import RunView
+from fedbus.bus.schemas.envelope import Stored
+
+SHOWN_REJECTIONS = 3
+"""Rejections of a round that get their own line. A faulty client could cause many, so the round's line counts them."""
+
+SHOWN_ATTACKERS = 5
+"""Names of hostile users in the line about a run's attack, so that it fits a terminal."""
+
+
+def log_line(stored: Stored, view: RunView) -> str | None:
+    """Return the log line of an event that was just applied to ``view``, or ``None`` if a log leaves it out."""
+    match stored.event.data:
+        case RunStarted() as data:
+            users, rounds = number_of(data.users, "users"), number_of(data.config.rounds, "rounds")
+            attack = f"; {text}" if (text := attack_text(data)) else ""
+            return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{attack}"
+        case ImagesLabelled():
+            return _labelled(view)
+        # Late and repeated updates are rejected in normal operation, so they get no line.
+        case UpdateRejected() as data if data.code not in HARMLESS_REJECTIONS:
+            return _rejected(data, view)
+        case RoundExtended() as data:
+            return f"round {data.round}: no quorum yet, extended until {data.deadline.astimezone():%H:%M:%S}"
+        case RoundClosed(reason="deadline") as data:
+            return (
+                f"round {data.round} closed at its deadline: {data.accepted} updates accepted, {data.missing} missing"
+            )
+        case RoundFailed() as data:
+            return f"round {data.round} failed: {data.reason}{f' [{data.code}]' if data.code else ''}"
+        case ModelPublished() as data:
+            return _on_own(view, data.round - 1)
+        case ModelEvaluated() as data:
+            return _evaluated(data, view)
+        case EvaluationFailed() as data:
+            return f"round {data.round}: the model could not be evaluated: {data.reason}"
+        case RunFinished() as data:
+            return f"run {data.status}{': ' + data.reason if data.reason else ''}{_best(view)}"
+        case _:
+            return None
+
+
+def _best(view: RunView) -> str:
+    """Return a clause that names the best model if that is not the newest, else an empty string."""
+    better = view.best_before_newest
+    if better is None:
+        return ""
+    note = choice_note(better.round, view.held_out_accuracy)
+    quality = f"{metric_in(better.score).text(better.score.value)} on held-out {things_in(view)}{note}"
+    if better.round or note:
+        return f"; the best model is {f'that of {better.name}' if better.round else better.name}: {quality}"
+    newest = view.newest_evaluation
+    is_worse = newest is not None and is_clearly_worse(newest.updated, better.score)
+    advice = ": try a lower learning rate" if is_worse else ""
+    return f"; no round was better than the base model: {quality}{advice}"
+
+
+def detailed_line(stored: Stored, view: RunView) -> str | None:
+    """Return the line of an event in a live display, or ``None`` if the display leaves the event out."""
+    match stored.event.data:
+        case RoundStarted() as data:
+            return f"round {data.round} started"
+        case RoundPlanned() as data:
+            return f"round {data.round} planned: {number_of(data.users, 'tasks')}"
+        case UpdateSubmitted() as data:
+            trained = f"{data.metrics.trained_images} {things_in(view)} trained"
+            return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
+        case RoundClosed() as data if data.reason != "deadline":
+            return f"round {data.round} closed: {number_of(data.accepted, 'updates')} accepted, {data.missing} missing"
+        case ModelPublished() as data:
+            own = f"; {text}" if (text := _on_own(view, data.round - 1)) else ""
+            return f"round {data.round}: new model of {number_of(data.updates, 'updates')}{own}"
+        case _:
+            return log_line(stored, view)
+
+
+def attack_text(started: RunStarted) -> str:
+    """Return a clause with the run's attack and the first hostile users, or an empty string."""
+    if started.config.attack is None:
+        return ""
+    more = ", …" if len(started.attackers) > SHOWN_ATTACKERS else ""
+    names = ", ".join(started.attackers[:SHOWN_ATTACKERS])
+    return f"{started.config.attack.kind} by {number_of(len(started.attackers), 'hostile users')}: {names}{more}"
+
+
+def marked_user(view: RunView, user: str) -> str:
+    """Return the name of a user, with a mark if the user is hostile."""
+    return f"{user} (hostile)" if view.started is not None and user in view.started.attackers else user
+
+
+def _labelled(view: RunView) -> str | None:
+    labels = view.labels
+    if labels is None or len(view.labelled) != view.users:
+        return None
+    labelled, users = number_of(labels.labelled_images, things_in(view)), number_of(view.users, "users")
+    reasons = ", ".join(f"{count} {reason.replace('_', ' ')}" for reason, count in labels.dropped.most_common())
+    if view.started is not None and view.started.config.labelling.provider == "model":
+        reasons = reasons.replace("unknown", "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY")
+    return f"labelled {labelled} of {users}, {labels.dropped.total()} dropped" + (f" ({reasons})" if reasons else "")
+
+
+def kind_of(view: RunView) -> str:
+    """Return the run's task type."""
+    return view.started.config.kind if view.started else DEFAULT_KIND
+
+
+def things_in(view: RunView) -> str:
+    """Return the noun for the run's examples: images or examples."""
+    return noun_for_examples(kind_of(view))
+
+
+def _rejected(data: UpdateRejected, view: RunView) -> str | None:
+    so_far = view.rounds[data.round].rejections
+    if so_far <= SHOWN_REJECTIONS:
+        return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}"
+    if so_far == SHOWN_REJECTIONS + 1:
+        metric = metric_of(kind_of(view))
+        return f"round {data.round}: more updates were rejected; the line with its {metric.name} will count them"
+    return None
+
+
+def _on_own(view: RunView, round_number: int) -> str | None:
+    """Return a line with the accuracy of a round's model on the users' own examples, or ``None`` if it is unknown."""
+    own = view.own_accuracy
+    if (accuracy := own.get(round_number)) is None:
+        return None
+    gain = f" ({ACCURACY.change(accuracy - own[0])})" if round_number and 0 in own else ""
+    model = f"round {round_number}" if round_number else "base model"
+    return f"{model}: {ACCURACY.named(accuracy)} on own {things_in(view)}{gain}"
+
+
+def _evaluated(data: ModelEvaluated, view: RunView) -> str:
+    metric, error = metric_in(data.updated), error_text(data.updated.mean_absolute_error)
+    if data.round == 0:
+        return f"base model: {metric.named(data.base.value)} on {data.images} held-out {things_in(view)}"
+    round_, gain = view.rounds[data.round], metric.change(data.updated.value - data.base.value)
+    rejected = f", {round_.rejections} rejected" if round_.rejections else ""
+    took = f", {round_.seconds:.1f} s" if round_.seconds is not None else ""
+    backdoor = "" if data.updated.backdoor is None else f"backdoor {data.updated.backdoor:.1%}, "
+    return (
+        f"round {data.round}: {metric.named(data.updated.value)} on held-out {things_in(view)} ({gain}), "
+        f"{f'mean error {error}, ' if error else ''}{backdoor}loss {data.updated.loss:.3f}, "
+        f"{round_.counted} of {round_.users} updates{rejected}{took}"
+    )

@@ -1,0 +1,70 @@
+"""``fedbus export``: export a run's metrics to an experiment tracker or to files."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime.connection import use_running_fedbus
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.long_running import INTERRUPTED, until_interrupted
+from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, exporter, settled
+from fedbus.agents.tools.exports.run_follower import export_run, export_runs
+from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import NoStreamsError
+from fedbus.bus.process.logs import configure
+from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.schemas.subjects import valid_token
+
+STREAMS_PAUSE_S = 2.0
+"""Seconds between two checks whether a new broker has its streams yet."""
+log = logging.getLogger(__name__)
+
+
+def export(
+    to: Annotated[str, typer.Option("--to", help=f"Target of the export: {', '.join(EXPORT_TARGETS)}.")],
+    run: Annotated[
+        str | None, typer.Argument(help="Name of the run. Default: all open and future runs, until Ctrl-C.")
+    ] = None,
+    out: Annotated[Path, typer.Option("-o", "--out", help="Folder for exported files.")] = Path("runs"),
+) -> None:
+    """Export the config and metrics of a run, from its start to its end. An interrupted export can be started again."""
+    if run is None:
+        configure("export")
+        # Report a missing package now, and not when the first run starts.
+        exporter(to, "none", out)
+        asyncio.run(until_interrupted(_export_all(use_running_fedbus(), lambda name: exporter(to, name, out))))
+        return
+    configure("export", level=logging.WARNING)
+    target = exporter(to, valid_token(run), out)
+    view = asyncio.run(until_interrupted(_export(use_running_fedbus(), run, target)))
+    if view is None:
+        console.print(f"{run}: export stopped. Run the command again to complete it")
+        raise typer.Exit(INTERRUPTED)
+    rounds = number_of(sum(row.round > 0 for row in settled(view)), "rounds")
+    console.print(f"{run}: {view.status}, {rounds} exported; see {target.hint}", soft_wrap=True)
+
+
+async def _export(load_settings: Callable[[], BusSettings], run: str, target: Exporter) -> RunView:
+    async with Bus.connect(load_settings, name="export", wait_s=CONNECT_S, create_streams=False) as bus:
+        return await export_run(bus, run, target)
+
+
+async def _export_all(load_settings: Callable[[], BusSettings], exporter_of: Callable[[str], Exporter]) -> None:
+    reminder = ThrottledLog(log.warning)
+    while True:
+        try:
+            async with Bus.connect(load_settings, name="export", wait_s=CONNECT_S, create_streams=False) as bus:
+                await export_runs(bus, exporter_of)
+        except NoStreamsError as error:
+            reminder.waits(f"{error.message}; waiting for the first one")
+            await asyncio.sleep(STREAMS_PAUSE_S)

@@ -1,0 +1,146 @@
+"""``fedbus fork``: continue a run from one of its rounds with other settings."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.core.views.best import name_of
+from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
+from fedbus.agents.runtime.run_control.fork import Fork, fork_of, stored_sources
+from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
+from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_models import RoundChoice
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.run_config_options import round_choice
+from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
+from fedbus.agents.tools.cli.simulate import (
+    Devices,
+    IncludedObjects,
+    OutFolder,
+    Outputs,
+    RecordingFile,
+    Workers,
+    simulate_and_write,
+)
+from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
+from fedbus.agents.tools.experiments.grid import nested
+from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
+from fedbus.agents.tools.simulation.simulate import SimulationOptions
+from fedbus.bus.client import Bus
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.schemas.subjects import valid_token
+
+
+def fork(
+    run: RunOrRecording,
+    at: Annotated[
+        str,
+        typer.Option(
+            "--at", metavar="ROUND", help="Round to continue after: its number, 0 for the base model, or best."
+        ),
+    ],
+    changes: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set",
+            metavar="NAME=VALUE",
+            help="Setting that differs from the run's, named as in run files, such as training.epochs=2. Repeat it for "
+            "several. rounds counts only the new rounds. training.learning_rate is the rate of the original run's "
+            "round 1: the decay of earlier rounds still applies.",
+        ),
+    ] = None,
+    name: Annotated[str, typer.Option("--name", help="Name of the new run. Default: a name with the time.")] = "",
+    live: Annotated[
+        bool, typer.Option("--live", help="Let the clients of the running fedbus train, instead of simulating.")
+    ] = False,
+    workers: Workers = None,
+    devices: Devices = None,
+    recording: RecordingFile = None,
+    out: OutFolder = None,
+    include: IncludedObjects = "summary",
+) -> None:
+    """Continue a run from one of its rounds with other settings, in a simulation.
+
+    Seeds, selected users, learning rate and momentum continue too. So a fork without --set repeats the rest of the run,
+    if its rounds wait for all updates.
+    """
+    fork_name, choice, settings = (
+        valid_token(name or new_run_name("fork")),
+        round_choice(at, "--at"),
+        parse_changes(changes or ()),
+    )
+    if live:
+        if workers or devices or recording or out or include != "summary":
+            raise typer.BadParameter("--live excludes the options of simulations, such as --out")
+        asyncio.run(_start_live(run, fork_name, choice, settings))
+        return
+    outputs = Outputs.checked(out, recording, include)
+    with temporary_folder("fork") as folder:
+        file, copies = asyncio.run(_copied(run, choice, settings, folder))
+        simulate_and_write(fork_name, file, SimulationOptions(workers, devices), copies, outputs)
+
+
+def parse_changes(texts: Sequence[str]) -> dict[str, Any]:
+    """Parse ``NAME=VALUE`` texts to settings as in a run file. A value is JSON, or else a text.
+
+    Raises:
+        typer.BadParameter: a text is not of this form, or a name occurs twice.
+    """
+    settings: dict[str, Any] = {}
+    for text in texts:
+        name, equals, value = text.partition("=")
+        if not (name and equals):
+            raise typer.BadParameter(f"--set takes NAME=VALUE, not {text!r}")
+        if name in settings:
+            raise typer.BadParameter(f"--set has {name} more than once")
+        try:
+            settings[name] = json.loads(value)
+        except ValueError:
+            settings[name] = value
+    return nested(settings)
+
+
+async def _copied(
+    run: str, choice: RoundChoice, settings: dict[str, Any], folder: Path
+) -> tuple[RunFile, CopiedSources]:
+    """Return the settings of the fork, and copy what it needs into memory and ``folder``."""
+    async with opened_run(run, command="fork") as source:
+        bus, started = source.bus, source.started
+        if isinstance(bus, MemoryBus):
+            bus.objects.contents.update(examples_and_model(started, bus.objects.contents))
+        new = await fork_of(bus, started, choice, settings)
+        copies = await copy_sources(bus, new.sources, folder)
+        for ref in new.states.values():
+            await copies.objects.put(await bus.objects.get(ref))
+    _print_start(new)
+    sources = await stored_sources(copies.objects, new)
+    return RunFile(new.config, sources), copies
+
+
+async def _start_live(run: str, name: str, choice: RoundChoice, settings: dict[str, Any]) -> None:
+    async with opened_run(run, command="fork") as source:
+        if not isinstance(source.bus, Bus):
+            raise typer.BadParameter("--live continues runs of the running fedbus, not recordings")
+        new = await fork_of(source.bus, source.started, choice, settings)
+        await begin_run(source.bus, name, new.config, await stored_sources(source.bus.objects, new))
+        await begin_round(source.bus, RoundStarted(run=name, round=1))
+        _print_start(new)
+        console.print(f"{name} has started: fedbus watch {name}", soft_wrap=True)
+        await report_if_not_started(source.bus, name)
+
+
+def _print_start(new: Fork) -> None:
+    origin = new.successor
+    console.print(
+        f"{origin.run} continues after {name_of(origin.round)} with {number_of(new.config.rounds, 'rounds')}",
+        soft_wrap=True,
+    )

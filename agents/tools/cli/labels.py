@@ -1,0 +1,288 @@
+"""``fedbus data labels``: label images with a model, match its answers to classes, review the rest, and use them."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import Counter
+from collections.abc import Sequence
+from datetime import date
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.labels.errors import LabelsFileError
+from fedbus.agents.core.labels.label_file import LabelFile, answers_about, match_answers
+from fedbus.agents.core.labels.matching import DEFAULT_THRESHOLD
+from fedbus.agents.core.labels.sources import image_digest
+from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
+from fedbus.agents.labeller.errors import NothingLabelledError
+from fedbus.agents.labeller.label_file import (
+    check_label_output,
+    kept_aside,
+    read_answers,
+    read_earlier,
+    read_label_file,
+    write_label_file,
+)
+from fedbus.agents.labeller.models import read_models, shutdown_notice, written
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.run_control.run_file import with_absolute_model
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.data_messages import print_names
+from fedbus.agents.tools.cli.progress_bar import progress_bar
+from fedbus.bus.process.logs import escaped
+from fedbus.data.class_names import read_class_names
+from fedbus.data.dataset import Dataset, load_dataset
+from fedbus.data.relabel import write_labels
+
+app = typer.Typer(help="Label images with a model, and review its answers.", no_args_is_help=True)
+Classes = Annotated[
+    Path | None,
+    typer.Option(
+        "--classes",
+        help="File with class names: one per line, with synonyms after commas, or a JSON list. Default: the dataset's "
+        "classes.",
+    ),
+]
+Out = Annotated[Path, typer.Option("--out", "-o", help="File to write.")]
+Threshold = Annotated[
+    float,
+    typer.Option(
+        "--threshold",
+        min=0,
+        max=100,
+        help="Minimum similarity, in percent, at which a misspelt answer matches a class.",
+    ),
+]
+_DEFAULTS = LabellingSpec()
+_CENT = 0.01
+
+
+@app.command()
+def match(
+    answers: Annotated[Path, typer.Argument(help="JSON file with an answer for each image id.")],
+    out: Out,
+    classes: Classes = None,
+    dataset: Annotated[
+        Path | None,
+        typer.Option(
+            "--dataset", help="Dataset folder of the images. Runs can then find the labels by the images' contents."
+        ),
+    ] = None,
+    threshold: Threshold = DEFAULT_THRESHOLD,
+) -> None:
+    """Match answers to classes. Ambiguous and unknown answers are kept for review, with candidates."""
+    check_label_output(out)
+    given_answers = read_answers(answers)
+    if dataset is None:
+        names = _class_names(classes)
+        earlier = read_earlier(out, given_answers, {}, names)
+        file = match_answers(given_answers, names, threshold=threshold)
+    else:
+        opened = load_dataset(dataset)
+        ids = [image.id for image in opened.manifest.images]
+        names, images = _class_names(classes, opened), _digests(opened)
+        known_answers = answers_about(ids, given_answers)
+        earlier = read_earlier(out, ids, images, names)
+        file = match_answers(known_answers, names, threshold=threshold)
+        # This is no error: the images may be held out, or were skipped as unreadable.
+        if missing := sorted(given_answers.keys() - set(ids)):
+            print_names(f"ignored, because they are not in {dataset}:", missing)
+        file.images = images
+    _replace(earlier, file, out)
+
+
+@app.command()
+def review(
+    file: Annotated[Path, typer.Argument(help="File written by data labels match or data labels run.")],
+    settled: Annotated[
+        list[str] | None,
+        typer.Option("--set", metavar="ID=CLASS", help="Set the class of one image. Repeat it for several."),
+    ] = None,
+) -> None:
+    """Review unmatched answers. Enter a candidate's number or a class, or press Enter to skip an answer."""
+    labels = read_label_file(file)
+    if settled:
+        for setting in settled:
+            id_, equals, class_name = setting.partition("=")
+            if not equals:
+                raise typer.BadParameter(f"--set takes ID=CLASS, not {setting!r}")
+            labels.settle(id_, class_name)
+        write_label_file(labels, file)
+    elif sys.stdin.isatty() and sys.stdout.isatty():
+        for id_ in labels.set_aside:
+            _settle(labels, id_, file)
+    else:
+        for id_, aside in labels.set_aside.items():
+            near = ", ".join(aside.candidates) or "no class"
+            typer.echo(f"{escaped(id_)}\t{aside.reason}\t{aside.answer!r}\tnear: {escaped(near)}")
+    _print_summary(labels, file)
+
+
+def _settle(labels: LabelFile, id_: str, path: Path) -> None:
+    """Prompt for the class of one answer until it is valid or skipped. A valid class is saved immediately."""
+    aside = labels.set_aside[id_]
+    console.print()
+    console.print(f"{id_}: {aside.answer!r} ({aside.reason.replace('_', ' ')})", soft_wrap=True)
+    for number, name in enumerate(aside.candidates, start=1):
+        console.print(f"  {number}  {name}", soft_wrap=True)
+    while choice := typer.prompt("number or class", default="", show_default=False).strip():
+        chosen = choice
+        if choice.isdigit() and 0 < int(choice) <= len(aside.candidates):
+            chosen = aside.candidates[int(choice) - 1]
+        try:
+            labels.settle(id_, chosen)
+        except LabelsFileError as error:
+            console.print(error.message, soft_wrap=True)
+            continue
+        write_label_file(labels, path)
+        return
+
+
+@app.command()
+def run(
+    dataset: Annotated[Path, typer.Argument(help="Dataset folder, written by fedbus data prepare.")],
+    out: Out,
+    classes: Classes = None,
+    model: Annotated[
+        str,
+        typer.Option(
+            "--model",
+            help="Vision model behind the API, or model:NAME for an image classifier on this machine, which needs no "
+            f"key, such as model:{EXAMPLE_MODEL}.",
+        ),
+    ] = _DEFAULTS.model,
+    detail: Annotated[str, typer.Option("--detail", help="Image resolution for the model: low or high.")] = "low",
+    images_per_request: Annotated[
+        int, typer.Option("--images-per-request", min=1, max=50, help="Images per request.")
+    ] = _DEFAULTS.images_per_request,
+    concurrency: Annotated[
+        int, typer.Option("--concurrency", min=1, max=64, help="Maximum number of parallel requests.")
+    ] = _DEFAULTS.concurrency,
+    max_cost: Annotated[float | None, typer.Option("--max-cost", min=0, help="Maximum cost in US dollars.")] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Only print the estimated tokens and cost. Send no request.")
+    ] = False,
+) -> None:
+    """Label all images with a model. Cached answers are not paid for or computed again."""
+    if detail not in ("low", "high"):
+        raise typer.BadParameter(f"--detail is low or high, not {detail!r}")
+    check_label_output(out)
+    opened = load_dataset(dataset)
+    names = _class_names(classes, opened)
+    images = _digests(opened)
+    earlier = read_earlier(out, images, images, names)
+    if not len(opened):
+        raise NothingLabelledError(f"{dataset} has no images")
+    spec = LabellingSpec.model_validate(
+        {
+            "provider": model if model.startswith("model:") else "openai",
+            "model": model,
+            "detail": detail,
+            "images_per_request": images_per_request,
+            "concurrency": concurrency,
+        }
+    )
+    settings = LabellerSettings()
+    if max_cost is not None:
+        settings = settings.model_copy(update={"max_cost": max_cost})
+    spec = with_absolute_model(spec, Path())
+    file = asyncio.run(_run(opened, names, spec, settings, dry_run=dry_run))
+    if file is not None:
+        _replace(earlier, file, out)
+        if not file.matched:
+            reasons = Counter(aside.reason.replace("_", " ") for aside in file.set_aside.values())
+            counted = ", ".join(f"{count} {reason}" for reason, count in reasons.most_common())
+            raise NothingLabelledError(f"no image got a label: {counted}", hint=f"see fedbus data labels review {out}")
+
+
+@app.command()
+def apply(
+    file: Annotated[Path, typer.Argument(help="File written by data labels match or data labels run.")],
+    dataset: Annotated[Path, typer.Argument(help="Dataset folder with the labelled images.")],
+) -> None:
+    """Write the labels of a file into a dataset. Images without a label in the file lose theirs."""
+    labels, opened = read_label_file(file), load_dataset(dataset)
+    if not labels.matched:
+        raise NothingLabelledError(f"{file} has no labels", hint=f"see fedbus data labels review {file}")
+    found = answers_about([image.id for image in opened.manifest.images], labels.matched)
+    given = {id_: name for id_, name in found.items() if name is not None}
+    write_labels(opened, given, labels.classes)
+    typer.echo(f"{dataset}: {len(given)} of {len(found)} images labelled")
+
+
+def _digests(dataset: Dataset) -> dict[str, str]:
+    return {entry.id: image_digest(image) for entry, image in zip(dataset.manifest.images, dataset.images, strict=True)}
+
+
+def _replace(earlier: LabelFile | None, file: LabelFile, out: Path) -> None:
+    """Write a new label file with the reviewed labels of the earlier one, and print a summary.
+
+    If the earlier file does not record which labels were reviewed, and its labels differ, a copy of it is kept.
+    """
+    if earlier is not None:
+        if earlier.settled is None and earlier.matched != file.matched:
+            typer.echo(f"{out}: the earlier file may contain reviewed labels; it is kept as {kept_aside(out)}")
+        elif kept := file.keep_settled(earlier):
+            typer.echo(f"{out}: kept {kept} reviewed labels")
+    write_label_file(file, out)
+    _print_summary(file, out)
+
+
+def _class_names(file: Path | None, dataset: Dataset | None = None) -> Sequence[str]:
+    if file is not None:
+        return read_class_names(file)
+    if dataset is None or len(dataset.classes) < 2:
+        raise LabelsFileError("no class names given", hint="pass --classes FILE")
+    return dataset.classes
+
+
+async def _run(
+    dataset: Dataset, classes: Sequence[str], spec: LabellingSpec, settings: LabellerSettings, *, dry_run: bool
+) -> LabelFile | None:
+    from fedbus.agents.labeller.label_images import estimate_images, label_images
+    from fedbus.agents.tools.cli.long_running import INTERRUPTED, until_interrupted
+
+    total = len(dataset)
+    if spec.provider == "openai":
+        if notice := shutdown_notice(spec.model, settings):
+            typer.echo(f"{notice} (--model)", err=True)
+        estimated = estimate_images(dataset.images, classes, spec, settings)
+        typer.echo(
+            f"{estimated.images} of {total} images to label, {estimated.requests} requests, "
+            f"{estimated.prompt_tokens} + {estimated.completion_tokens} tokens, "
+            f"{_cost(estimated.cost, read_models(settings.prices).facts(spec.model).as_of)}"
+        )
+        total = estimated.images
+    if dry_run:
+        return None
+    ids = [image.id for image in dataset.manifest.images]
+    images = dict(zip(ids, dataset.images, strict=True))
+    done = 0
+    with progress_bar("labelling", total) as show:
+
+        def advance(answered: int) -> None:
+            nonlocal done
+            done += answered
+            show(done)
+
+        advance(0)
+        file = await until_interrupted(label_images(images, classes, spec, settings, on_answers=advance))
+    if file is None:
+        typer.echo("interrupted; all answers so far are kept. Run the command again to continue", err=True)
+        raise typer.Exit(INTERRUPTED)
+    return file
+
+
+def _cost(dollars: float | None, as_of: date | None) -> str:
+    """Format an estimated cost with the date of the price."""
+    if dollars is None:
+        return "price unknown"
+    amount = f"about ${dollars:.2f}" if dollars >= _CENT else "less than $0.01"
+    return amount if as_of is None else f"{amount} at the price of {written(as_of)}"
+
+
+def _print_summary(file: LabelFile, path: Path) -> None:
+    typer.echo(f"{path}: {len(file.matched)} matched, {len(file.ambiguous)} ambiguous, {len(file.rejected)} rejected")

@@ -1,0 +1,106 @@
+"""``fedbus agent``, ``fedbus env`` and ``fedbus dashboard``.
+
+They read the addresses and logins of the broker and the gateway from ``.fedbus/connection.json``, which fedbus writes
+into the folder where it is started. ``fedbus agent`` uses environment variables instead if ``NATS_URL`` is set.
+"""
+
+from __future__ import annotations
+
+import os
+import runpy
+import shlex
+import socket
+import sys
+from pathlib import Path
+from typing import Annotated
+from urllib.parse import urlsplit
+
+import typer
+
+from fedbus.agents.client.address import GatewayUnreachableError
+from fedbus.agents.core.schemas.events import ROLES
+from fedbus.agents.runtime.connection import (
+    DEFAULT_GATEWAY_URL,
+    DEFAULT_STORE,
+    FILE_NAME,
+    GATEWAY_FILE,
+    InstanceInfo,
+    read_connection,
+    shared_connection,
+)
+from fedbus.agents.tools.system import AGENTS as AGENTS
+from fedbus.bus.broker.settings import inbox_prefix
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.payload import OPERATOR
+
+CONNECT_S = 2.0
+"""Seconds to wait until the gateway accepts a connection."""
+Store = Annotated[Path, typer.Option("--store", help="Folder of the broker's data, which survives restarts.")]
+
+
+class NoFedbusHereError(FedbusError):
+    """No fedbus was started in this folder."""
+
+    code = "no_fedbus_here"
+
+
+def agent(
+    name: Annotated[str, typer.Argument(help=f"Agent to run: {', '.join(AGENTS)}.")],
+) -> None:
+    """Run one agent until Ctrl-C. It waits for the broker if that is not running yet.
+
+    Agents are configured with environment variables, which docs/reference/settings.md lists.
+    FEDBUS_GATEWAY_PORT sets the port of the dashboard. The default is 8700, and 0 means any free port.
+    """
+    if name not in AGENTS:
+        raise typer.BadParameter(f"{name!r} is not one of {', '.join(AGENTS)}")
+    if "NATS_URL" not in os.environ:
+        # Create connection.json with logins if it is missing. A broker that starts later in this folder accepts them.
+        shared_connection()
+        # Clients that are started in this folder read the gateway's address from this file.
+        os.environ.setdefault("FEDBUS_GATEWAY_URL_FILE", str((DEFAULT_STORE / GATEWAY_FILE).absolute()))
+    # The agent's module rejects command-line arguments.
+    del sys.argv[1:]
+    runpy.run_module(f"fedbus.agents.{name}", run_name="__main__", alter_sys=True)
+
+
+def env(
+    role: Annotated[str, typer.Argument(help=f"Role whose login to print: {', '.join(ROLES)}.")] = OPERATOR,
+    store: Store = DEFAULT_STORE,
+) -> None:
+    """Print environment variables that connect your own programs to the fedbus that was started in this folder.
+
+    Set them in a shell with: eval "$(fedbus env)".
+    """
+    if role not in ROLES:
+        raise typer.BadParameter(f"{role!r} is not one of {', '.join(ROLES)}")
+    variables = _find_instance(store).env(role)
+    if "NATS_USER" in variables and role != OPERATOR:
+        # This role may not subscribe to the default inbox, so replies would never arrive there.
+        variables["NATS_INBOX_PREFIX"] = inbox_prefix(role)
+    for name, value in variables.items():
+        typer.echo(f"export {name}={shlex.quote(value)}")
+
+
+def dashboard(store: Store = DEFAULT_STORE) -> None:
+    """Print the address of the dashboard with its access token. Exit with 1 if the gateway does not run."""
+    instance = _find_instance(store)
+    url = instance.gateway_url or DEFAULT_GATEWAY_URL
+    typer.echo(instance.page())
+    parts = urlsplit(url)
+    try:
+        port = parts.port or (443 if parts.scheme == "https" else 80)
+        socket.create_connection((parts.hostname or "", port), timeout=CONNECT_S).close()
+    except (OSError, ValueError):
+        raise GatewayUnreachableError(
+            f"no gateway is running at {url}", hint="start fedbus up, or fedbus agent gateway if only that is missing"
+        ) from None
+
+
+def _find_instance(store: Path) -> InstanceInfo:
+    if (instance := read_connection(store)) is None:
+        raise NoFedbusHereError(
+            f"no fedbus was started in this folder: {store / FILE_NAME} is missing",
+            hint="change to the folder where fedbus up or fedbus broker was started, or start it here",
+        )
+    return instance

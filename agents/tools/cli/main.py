@@ -1,0 +1,186 @@
+"""The ``fedbus`` command: its groups and commands, and how it prints errors."""
+
+from __future__ import annotations
+
+import os
+import sys
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.tools.cli.console import errors, escape_unprintable
+from fedbus.agents.tools.cli.lazy import lazy
+from fedbus.bus.errors import FedbusError
+
+COMMANDS = {
+    "Run": {
+        "demo": "fedbus.agents.tools.cli.demo:demo",
+        "simulate": "fedbus.agents.tools.cli.simulate:simulate_command",
+        "sweep": "fedbus.agents.tools.cli.sweep:sweep",
+        "fork": "fedbus.agents.tools.cli.fork:fork",
+        "compare": "fedbus.agents.tools.cli.compare:compare",
+        "cross-validate": "fedbus.agents.tools.cli.cross_validate:cross_validate",
+        "up": "fedbus.agents.tools.cli.serve:up",
+        "broker": "fedbus.agents.tools.cli.serve:broker",
+        "site": "fedbus.agents.tools.cli.site:app",
+        "agent": "fedbus.agents.tools.cli.local_instance:agent",
+        "client": "fedbus.agents.tools.cli.clients:client",
+        "env": "fedbus.agents.tools.cli.local_instance:env",
+        "dashboard": "fedbus.agents.tools.cli.local_instance:dashboard",
+        "run": "fedbus.agents.tools.cli.main:run_app",
+        "round": "fedbus.agents.tools.cli.runs:round_app",
+    },
+    "Observe": {
+        "watch": "fedbus.agents.tools.cli.watch:watch",
+        "top": "fedbus.agents.tools.cli.top:top",
+        "clients": "fedbus.agents.tools.cli.clients:list_clients",
+        "record": "fedbus.agents.tools.cli.record:record",
+        "replay": "fedbus.agents.tools.cli.replay:replay",
+        "report": "fedbus.agents.tools.cli.report:report",
+        "users": "fedbus.agents.tools.cli.users:users",
+        "profile": "fedbus.agents.tools.cli.profile:profile",
+        "export": "fedbus.agents.tools.cli.export:export",
+        "verify": "fedbus.agents.tools.cli.maintenance:verify",
+    },
+    "Models and data": {
+        "artifacts": "fedbus.agents.tools.cli.artifacts:app",
+        "data": "fedbus.agents.tools.cli.data:app",
+        "model": "fedbus.agents.tools.cli.model:app",
+        "evaluate": "fedbus.agents.tools.cli.evaluate:evaluate",
+    },
+    "Operate": {
+        "doctor": "fedbus.agents.tools.cli.doctor:doctor",
+        "token": "fedbus.agents.tools.cli.token:app",
+        "nats-config": "fedbus.agents.tools.cli.nats_config:nats_config",
+        "streams": "fedbus.agents.tools.cli.streams:streams",
+        "dlq": "fedbus.agents.tools.cli.dlq:app",
+        "gc": "fedbus.agents.tools.cli.maintenance:gc",
+    },
+}
+"""Import paths of the commands, by their heading in the help."""
+RUN_COMMANDS = {
+    "start": "fedbus.agents.tools.cli.runs:run_start",
+    "list": "fedbus.agents.tools.cli.run_list:run_list",
+    "show": "fedbus.agents.tools.cli.run_list:run_show",
+    "cancel": "fedbus.agents.tools.cli.run_list:run_cancel",
+}
+
+
+LOGIN_VARIABLES = frozenset(
+    f"NATS_{name}" for name in ("URL", "USER", "PASSWORD", "TOKEN", "CREDS", "CA", "CERT", "KEY")
+)
+"""Variables that are often set. If no other variable of fedbus is set, the check for misspelt names is skipped.
+
+This saves about a second."""
+
+
+class WrongUsageError(FedbusError):
+    """A command or option does not exist, is missing, or has an invalid value."""
+
+    code = "usage"
+
+
+class FileProblemError(FedbusError):
+    """A file is missing, or cannot be read or written."""
+
+    code = "file_unusable"
+
+
+run_app = typer.Typer(
+    cls=lazy({"Commands": RUN_COMMANDS}), no_args_is_help=True, help="Start, list, show and cancel runs."
+)
+app = typer.Typer(
+    cls=lazy(COMMANDS),
+    name="fedbus",
+    no_args_is_help=True,
+    pretty_exceptions_enable=False,
+    context_settings={"help_option_names": ["-h", "--help"]},
+)
+
+
+def _print_version(wanted: bool) -> None:
+    if wanted:
+        from importlib.metadata import version
+
+        typer.echo(f"fedbus {version('fedbus')}")
+        raise typer.Exit
+
+
+@app.callback()
+def _fedbus(
+    _: Annotated[
+        bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Print the version and exit.")
+    ] = False,
+) -> None:
+    """Federated learning on an event bus (NATS), with training in browser tabs.
+
+    user:    one participant's dataset, which FL papers usually call a client
+    client:  a process or browser tab that trains for users
+    run:     trains one model in rounds, with one task per selected user in each round
+    """
+
+
+def main() -> None:
+    """Run the command line. Exit with 2 after a usage error, 130 if Ctrl-C aborts it, and 1 after other errors.
+
+    Errors that an operator can correct are printed as one line: wrong usage, invalid settings, unusable files, and
+    each ``FedbusError``. Others keep their traceback.
+    """
+    escape_unprintable()
+    try:
+        _check_variables()
+        sys.exit(app(prog_name="fedbus", standalone_mode=False))
+    except typer.Abort:
+        sys.exit(130)
+    except typer.TyperException as error:
+        message = getattr(error, "format_message", lambda: "")()
+        context = getattr(error, "ctx", None)
+        if message:
+            command = context.command_path if context else "fedbus"
+            _print_error(WrongUsageError(message.removesuffix("."), hint=f"see {command} --help"))
+        sys.exit(2)
+    except FedbusError as error:
+        _print_error(error)
+        sys.exit(1)
+    except ValueError as error:
+        # Import it here, because it loads pydantic, which some commands do not need.
+        from fedbus.agents.runtime.settings import wrong_setting
+
+        invalid = wrong_setting(error)
+        if invalid is None:
+            raise
+        _print_error(invalid)
+        sys.exit(1)
+    except OSError as error:
+        if error.filename is None:
+            # This is not a mistyped path. Finding the cause takes the whole traceback.
+            raise
+        _print_error(
+            FileProblemError(
+                f"{error.filename}: {error.strerror}", hint="check the path, its permissions and the free disk space"
+            )
+        )
+        sys.exit(1)
+
+
+def _check_variables() -> None:
+    # Loading the settings takes long. Skip it for shell completion, and if no variable can be misspelt.
+    variables = {name for name in os.environ if name.upper().startswith(("FEDBUS_", "NATS_"))}
+    if "_FEDBUS_COMPLETE" in os.environ or variables <= LOGIN_VARIABLES:
+        return
+    from fedbus.agents.runtime.settings import warn_of_misspelled
+
+    warn_of_misspelled(_warn)
+
+
+def _warn(line: str) -> None:
+    errors.print(f"fedbus: {line}", style="yellow", soft_wrap=True)
+
+
+def _print_error(error: FedbusError) -> None:
+    hint = f" ({error.hint})" if error.hint else ""
+    errors.print(f"fedbus: {error.message}{hint} [{error.code}]", soft_wrap=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,81 @@
+"""``fedbus model export``: write a trained model in formats that other tools read."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
+from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
+from fedbus.agents.tools.analysis.model_export import (
+    ExportFormat,
+    check_folder,
+    describe_best,
+    fetched_model,
+    possible_formats,
+    write_model,
+)
+from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.options import ModelRound
+from fedbus.agents.tools.cli.run_config_options import round_choice
+from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
+
+app = typer.Typer(no_args_is_help=True, help="Export trained models.")
+
+
+@app.callback()
+def _model() -> None:
+    """Export trained models."""
+
+
+@app.command()
+def export(
+    run: RunOrRecording,
+    out: Annotated[Path, typer.Option("--out", "-o", help="Folder for the exported files.")],
+    number: ModelRound = None,
+    forms: Annotated[
+        list[ExportFormat] | None,
+        typer.Option("--format", help="Format to write. Repeat it for several. Default: onnx, safetensors and raw."),
+    ] = None,
+    base: Annotated[
+        Path | None,
+        typer.Option("--base", help="Folder of the base model, needed if the artifacts do not contain its config."),
+    ] = None,
+) -> None:
+    """Export a trained model as ONNX, in Hugging Face format and as raw parameters.
+
+    In Hugging Face format, LoRA weights are merged (safetensors) or written separately (adapter). The folder must be
+    empty or contain an earlier export, which is replaced.
+    """
+    if {ExportFormat.SAFETENSORS, ExportFormat.ADAPTER} <= set(forms or ()):
+        raise typer.BadParameter(
+            "write the formats safetensors and adapter to separate folders: from_pretrained loads only one of them"
+        )
+    choice = round_choice(number)
+    check_folder(out)
+    before = set(out.glob("*"))
+    for path in asyncio.run(_export(run, choice, out, forms, (base or DEFAULT_ARTIFACTS,))):
+        console.print(f"{path}{' (replaced)' if path in before else ''}", soft_wrap=True)
+
+
+async def _export(
+    run: str, choice: RoundChoice, out: Path, forms: list[ExportFormat] | None, bases: tuple[Path, ...]
+) -> list[Path]:
+    async with (
+        opened_run(run, command="model") as source,
+        fetched_model(source.bus, source.started, choice, artifacts=(*bases, *all_pretrained())) as model,
+    ):
+        if choice is None and model.round == 0:
+            errors.print(f"{run} has not produced a model yet; exporting its base model", soft_wrap=True)
+        elif choice is None and model.warning:
+            errors.print(model.warning, soft_wrap=True)
+        elif choice == BEST:
+            errors.print(f"{run}: {describe_best(model)}", soft_wrap=True)
+        chosen, left_out = (forms, "") if forms else await asyncio.to_thread(possible_formats, model)
+        if left_out:
+            errors.print(left_out, soft_wrap=True)
+        return await asyncio.to_thread(write_model, model, out, chosen, bases=bases)

@@ -1,0 +1,98 @@
+"""``fedbus nats-config``: write logins and permissions for your own nats-server."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.schemas.events import ROLES
+from fedbus.agents.tools.cli.console import console
+from fedbus.bus.broker.cluster import common_config
+from fedbus.bus.broker.permissions import account, authorization, new_passwords
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.files import write_private
+from fedbus.bus.process.outputs import check_output
+from fedbus.bus.schemas.subjects import valid_token
+
+CONFIG, ACCOUNT_CONFIG = "authorization.conf", "account.conf"
+
+NO_FIRST_ACCOUNT = (
+    "If there is no accounts block yet, do not add one to a server in use: its other applications would lose their "
+    "streams at the next restart. Run a server for fedbus alone instead (fedbus broker)."
+)
+"""nats-server (2.15) enables JetStream for applications without an account only as long as no account is configured."""
+
+
+class ConfigExistsError(FedbusError):
+    """The folder already contains logins."""
+
+    code = "config_exists"
+
+
+def nats_config(
+    out: Annotated[Path, typer.Option("--out", "-o", help="Folder for the files, which only their owner can read.")],
+    cluster: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST,HOST,HOST", help="Host names under which the servers of your cluster reach each other."
+        ),
+    ] = None,
+    account_name: Annotated[
+        str | None,
+        typer.Option(
+            "--account", metavar="NAME", help="Write an account of this name, for a server that uses accounts."
+        ),
+    ] = None,
+    force: Annotated[bool, typer.Option("--force", help="Replace existing logins.")] = False,
+) -> None:
+    """Write a login with a random password and permissions for each role, for use with your own nats-server."""
+    if account_name is None:
+        write_logins(out, cluster=cluster.split(",") if cluster else (), force=force)
+        where = "include it in your server's config"
+    else:
+        if cluster:
+            raise typer.BadParameter(
+                "--account and --cluster exclude each other: an account does not change the server's cluster"
+            )
+        write_logins(out, account_name=valid_token(account_name), force=force)
+        where = "include it in the accounts block that your server's config has"
+    config = out / (CONFIG if account_name is None else ACCOUNT_CONFIG)
+    console.print(f"{config}: {where}, and restart or reload the server", soft_wrap=True)
+    if account_name is not None:
+        console.print(NO_FIRST_ACCOUNT, soft_wrap=True)
+    console.print(f"{out}/ROLE.env: NATS_USER and NATS_PASSWORD for {', '.join(ROLES)}", soft_wrap=True)
+
+
+def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str = "", force: bool = False) -> None:
+    """Write a file to include in a server's config, and an environment file for each role.
+
+    Args:
+        cluster: hosts of the brokers of one cluster. The file then also configures their routes and login.
+        account_name: put the logins into an account of this name, for a server that other applications use too.
+        force: replace existing files.
+
+    Raises:
+        ConfigExistsError: the files exist, and ``force`` is false.
+        OutputTakenError: a file ROLE.env contains more than a login, and ``force`` is false.
+    """
+    config = folder / (ACCOUNT_CONFIG if account_name else CONFIG)
+    # Both config files share the environment files.
+    if not force and (existing := [path for path in (folder / CONFIG, folder / ACCOUNT_CONFIG) if path.exists()]):
+        raise ConfigExistsError(
+            f"{existing[0]} exists", hint="--force replaces it. All agents then need their new passwords"
+        )
+    if not force:
+        for role in ROLES:
+            check_output(folder / f"{role}.env", rf"NATS_USER={role}\nNATS_PASSWORD=\S+\n\Z")
+    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    passwords = new_passwords()
+    for role, password in passwords.items():
+        write_private(folder / f"{role}.env", f"NATS_USER={role}\nNATS_PASSWORD={password}\n")
+    # Write this file last: once it exists, the role files do too.
+    if account_name:
+        write_private(config, account(account_name, passwords))
+    else:
+        write_private(config, authorization(passwords) + (common_config(cluster) if cluster else ""))

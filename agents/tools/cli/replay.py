@@ -1,0 +1,168 @@
+"""``fedbus replay``: recompute a recorded run and compare it with the recording."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated, Literal
+
+import typer
+
+from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.strategies.registry import ALLOWED
+from fedbus.agents.tools.analysis.replay import ROLES, replay_run
+from fedbus.agents.tools.analysis.replay.other_rules import OtherAggregation
+from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
+from fedbus.agents.tools.cli import options as o
+from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.run_config_options import parse_attack, parse_settings
+from fedbus.agents.tools.cli.run_source import NO_UPDATES, recording_path
+from fedbus.agents.tools.cli.what_if import EACH, print_what_if
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.recording.files import Recording, load_recording
+from fedbus.bus.recording.formats import FORMAT
+
+SHOWN_DIFFERENCES = 50
+
+
+def replay(
+    file: Annotated[Path, typer.Argument(help="Recording, written by fedbus record, or folder with one.")],
+    agent: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--agent", help=f"Replay only this agent: {', '.join(ROLES)}. Repeat it for several. Default: all."
+        ),
+    ] = None,
+    strategy: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--strategy",
+            metavar="NAME",
+            help="Show the models that this strategy would have made: its name, or MODULE:CLASS. The class that the "
+            "recorded run uses is only allowed to be imported. Repeat it to allow that and choose another one.",
+        ),
+    ] = None,
+    strategy_set: o.StrategySet = None,
+    clip_to_median: Annotated[
+        float | None,
+        typer.Option(
+            "--clip-to-median",
+            min=0,
+            help="Show the models with updates clipped to this multiple of their median norm. 0: not clipped.",
+        ),
+    ] = None,
+    attack: Annotated[
+        str | None,
+        typer.Option(
+            "--attack",
+            metavar="KIND,SETTING=VALUE…",
+            help="Show the models if some users had forged their updates: see fedbus run start. none: if they had not.",
+        ),
+    ] = None,
+    without: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--without",
+            metavar="USER",
+            help="Show the models without the updates of this user. Repeat it for several, or use each to compare the "
+            "influence of all users on one round.",
+        ),
+    ] = None,
+    number: Annotated[
+        int | None, typer.Option("--round", min=1, help="Round for --without each. Default: the last one.")
+    ] = None,
+    out: Annotated[
+        Path | None,
+        typer.Option("--out", "-o", metavar="FILE.csv", help="Also write the table of models to this file."),
+    ] = None,
+) -> None:
+    """Recompute the agents' events and models of a recorded run, and compare them with the recording bit by bit.
+
+    No broker and no browser are needed. Exit with 1 if anything differs.
+
+    With another strategy, or without some users, show instead what the model of each round would have been.
+    """
+    roles = [role for role in ROLES if role in (agent or ROLES)]
+    # This variable lists the modules and classes that a recording may import as its strategy.
+    os.environ[ALLOWED] = ",".join([*filter(None, [os.environ.get(ALLOWED)]), *(strategy or ())])
+    if unknown := set(agent or ()) - set(ROLES):
+        raise typer.BadParameter(f"{', '.join(sorted(unknown))} is not one of {', '.join(ROLES)}")
+    if number is not None and EACH not in (without or ()):
+        raise typer.BadParameter(f"--round needs --without {EACH}")
+    if not file.exists():
+        raise typer.BadParameter(
+            f"{str(file)!r} does not exist; to replay a run, record it first: fedbus record RUN -o FILE.jsonl.gz"
+        )
+    recording = load_recording(recording_path(str(file)) or file if file.is_dir() else file)
+    others = other_strategies(recording, strategy or ())
+    if len(others) > 1:
+        raise typer.BadParameter(f"choose one --strategy, not {' and '.join(others)}")
+    if others or strategy_set or without or attack or clip_to_median is not None:
+        if agent:
+            raise typer.BadParameter(
+                "--agent repeats the recorded decisions, so it needs the recorded strategy and users"
+            )
+        settings = parse_settings(strategy_set or ())
+        forged: AttackSpec | Literal["none"] | None = "none" if attack == "none" else parse_attack(attack)
+        other = OtherAggregation(others[0] if others else None, settings, clip_to_median, forged, tuple(without or ()))
+        print_what_if(recording, other, number=number, out=out)
+        return
+    if out is not None:
+        raise typer.BadParameter("--out is for the table of --strategy, --without and similar options")
+    held_out, why_no_held_out = None, None
+    with contextlib.ExitStack() as opened:
+        if "evaluator" in roles:
+            try:
+                held_out = opened.enter_context(recorded_held_out(recording))
+            except FedbusError as error:
+                why_no_held_out = error.message
+        has_updates = recording.include != "summary"
+        outcome = replay_run(
+            recording.events, recording.objects, roles=roles, held_out=held_out, has_updates=has_updates
+        )
+    console.print(f"{recording.run}: {len(recording.events)} events")
+    if recording.format < FORMAT:
+        console.print(f"recorded in format {recording.format}; its events were converted to format {FORMAT}")
+    for role in roles:
+        count = sum(difference.role == role for difference in outcome.differences)
+        console.print(f"{role:<11}{outcome.checked[role]:>6} replayed, {count or 'none'} differ")
+    if why_no_held_out is not None:
+        console.print(
+            f"The models were not evaluated again; only their scores were checked against the recorded details: "
+            f"{why_no_held_out}",
+            soft_wrap=True,
+        )
+    elif "evaluator" in roles and held_out is None:
+        console.print(
+            "The scores were checked against the recorded details. To evaluate the models again, record the run with "
+            "--include all.",
+            soft_wrap=True,
+        )
+    for number, digest in sorted(outcome.models.items()):
+        console.print(f"round {number:>3}  {digest}", soft_wrap=True)
+    for difference in outcome.differences[:SHOWN_DIFFERENCES]:
+        errors.print(str(difference), soft_wrap=True)
+    if outcome.differences:
+        errors.print(f"[red]{len(outcome.differences)} differences[/red]", markup=True)
+        raise typer.Exit(1)
+    if not has_updates:
+        console.print(NO_UPDATES, soft_wrap=True)
+    elif "aggregator" in roles:
+        console.print(f"final model {outcome.final_model or 'none'}: identical to the recorded one", soft_wrap=True)
+
+
+def other_strategies(recording: Recording, names: Sequence[str]) -> list[str]:
+    """Return the strategies to aggregate with instead of the recorded one.
+
+    If the run used a class of its operator, the names of the class and of its module are left out. They only allow the
+    recording to import it.
+    """
+    started = next(
+        (stored.event.data for stored in recording.events if isinstance(stored.event.data, RunStarted)), None
+    )
+    recorded = started.config.strategy if started else ""
+    allowed = (recorded, recorded.partition(":")[0]) if ":" in recorded else ()
+    return [name for name in names if name not in allowed]

@@ -1,0 +1,132 @@
+"""``fedbus report``: write the report of a run."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, user_results
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.tools.analysis.report import (
+    build_report,
+    majority_baseline,
+    recorded_to_view,
+    results_in_words,
+    sides_in_a_line,
+    summary_table,
+    users_caption,
+    users_table,
+    write_report,
+)
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.bus.interface import EventBus
+
+
+def report(
+    run: RunOrRecording,
+    out: Annotated[Path | None, typer.Option("-o", "--out", help="Folder for the report. Default: runs/RUN.")] = None,
+    compare: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--compare",
+            metavar="RUN",
+            help="Add this run or recording to the charts of report.html. Repeat it for several.",
+        ),
+    ] = None,
+) -> None:
+    """Write report.json and report.html of a run, which may still be running."""
+    asyncio.run(_report(run, out, compare or ()))
+
+
+async def _report(run: str, out: Path | None, others: Sequence[str]) -> None:
+    async with contextlib.AsyncExitStack() as stack:
+        first, *compared = [
+            await stack.enter_async_context(opened_run(name, command="report")) for name in (run, *others)
+        ]
+        name = first.started.run
+        await make_report(first.bus, name, out or Path("runs") / name, others=compared)
+
+
+async def make_report(
+    bus: EventBus,
+    run: str,
+    out: Path | None,
+    *,
+    clients: ClientMix | None = None,
+    others: Sequence[RunSource] = (),
+    note: str = "",
+    users: UserResults | None = None,
+) -> None:
+    """Print the summary of a run, write its report into ``out``, and print the paths.
+
+    Args:
+        out: folder for the report. Without one, only the summary is printed.
+        clients: number of started clients of each kind. Without it, the report counts clients that submitted updates.
+        others: runs that report.html shows in the same charts.
+        note: text at the end of the summary's caption.
+        users: the accuracy for each user, if the events do not suffice for it.
+    """
+    events = await events_so_far(bus, run)
+    view = RunView.of(events)
+    newest = view.newest_evaluation
+    details = EvaluationDetails.model_validate_json(await bus.objects.get(newest.details)) if newest else None
+    counts = {"browser": clients.browser, "native": clients.native} if clients else None
+    reason, is_measured = "", users is not None
+    if users is None:
+        try:
+            users = user_results(events, details)
+        except NoUserResultsError as error:
+            reason = f"{error.message}: {error.hint}" if error.hint else ""
+    result = build_report(view, details, clients=counts, users=users)
+    paths = []
+    if out is not None:
+        runs = [await recorded_to_view(bus, events)]
+        for other in others:
+            runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
+        paths = write_report(result, runs, out, result.user_results if is_measured else None)
+    console.print(summary_table(result, note=note))
+    for line in results_in_words(result):
+        console.print(line, soft_wrap=True)
+    if timing := depends_on_timing(view):
+        console.print(timing, soft_wrap=True)
+    if result.compared and result.per_class:
+        console.print(sides_in_a_line(result.per_class))
+    if baseline := majority_baseline(result.per_class):
+        console.print(baseline)
+    if result.user_results is not None:
+        console.print(users_table(result.user_results))
+        console.print(users_caption(result.user_results), soft_wrap=True)
+    elif reason:
+        console.print(f"no accuracy for each user, because {reason}", soft_wrap=True)
+    for path in paths:
+        console.print(str(path), soft_wrap=True)
+    if len(paths) == 1:
+        console.print("report.html was not written, because the dashboard is not built: make setup")
+
+
+def depends_on_timing(view: RunView) -> str:
+    """Return a sentence if a round closed before all its updates were in, else an empty string.
+
+    Another run with the same seed may then give another model.
+    """
+    if view.started is not None and view.started.simulated is not None:
+        # The seed also decides which updates come first.
+        return ""
+    early = sum(round_.rules.closed is not None and round_.rules.closed.missing > 0 for round_ in view.rounds.values())
+    if not early:
+        return ""
+    is_asynchronous = view.started is not None and view.started.config.asynchronous is not None
+    return (
+        f"{number_of(early, 'rounds')} closed before all updates were in: the first ones counted, so the same seed may "
+        f"give another model{'' if is_asynchronous else ' (--quorum 1 waits for all)'}"
+    )

@@ -1,0 +1,254 @@
+"""``fedbus run list``, ``fedbus run show`` and ``fedbus run cancel``."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Annotated
+
+import typer
+from rich.table import Table
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import (
+    ModelEvaluated,
+    ModelPublished,
+    RoundFailed,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+)
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
+from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with
+from fedbus.agents.core.views.metric import error_text, list_heading, metric_in, metric_of
+from fedbus.agents.core.views.status import BEFORE_TRAINING, RunPhase, RunStatus
+from fedbus.agents.runtime.connection import use_running_fedbus
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.further_settings import further_settings
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import NoStreamsError
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import events_of_type
+
+RunArgument = Annotated[str, typer.Argument(help="Name of the run.")]
+BEST_WIDTH = 79
+"""Columns that a terminal needs to show the best round and the time of day. In a narrower one, names of runs would be
+wrapped."""
+SUMMARISED = (RunStarted, RoundStarted, RoundFailed, ModelPublished, ModelEvaluated, RunFinished)
+"""Event types that ``update_summaries`` needs."""
+
+
+@dataclass
+class ListedRun:
+    """The state of a run, for ``fedbus run list`` and ``fedbus run show``.
+
+    ``code`` is the error code of its first failed round.
+    """
+
+    started: RunStarted
+    time: datetime
+    rounds_started: int = 0
+    models: int = 0
+    score: Score | None = None
+    contenders: Contenders = ()
+    code: str | None = None
+    finished: RunFinished | None = None
+    phase: RunPhase = field(default_factory=RunPhase)
+
+    @property
+    def status(self) -> RunStatus:
+        """The run's status. That of an open run also needs the events ``BEFORE_TRAINING``."""
+        return self.phase.status
+
+    @property
+    def best(self) -> ScoredRound | None:
+        """The round with the best model. The base model counts as round 0."""
+        return best_round(self.contenders)
+
+    @property
+    def accuracy(self) -> float | None:
+        """Accuracy or R² of the newest evaluated model."""
+        return self.score.value if self.score else None
+
+    @property
+    def quality(self) -> str:
+        """The same as text for a list of runs, such as "74.2%", or an empty string."""
+        return "" if self.accuracy is None else metric_of(self.started.config.kind).in_list(self.accuracy)
+
+
+def run_list(
+    open_only: Annotated[bool, typer.Option("--open", help="List only unfinished runs.")] = False,
+) -> None:
+    """List the runs of this bus, oldest first."""
+    use_running_fedbus()
+    try:
+        summaries = [summary for summary in asyncio.run(_summaries("*")) if not (open_only and summary.finished)]
+    except NoStreamsError:
+        summaries = []
+    table = Table(box=None, padding=(0, 1, 0, 0), pad_edge=False, header_style="dim")
+    heading = list_heading(summary.started.config.kind for summary in summaries)
+    columns = ["run", "started", "status", "rounds", heading]
+    is_wide = console.width >= BEST_WIDTH
+    if is_wide and any(summary.models and summary.best for summary in summaries):
+        columns.append("best")
+    for name in columns:
+        table.add_column(name, overflow="fold", justify="right" if name in ("rounds", heading) else "left")
+    for summary in summaries:
+        rounds = f"{summary.models}/{summary.started.config.rounds}"
+        best = best_model(summary.best) if summary.models else ""
+        cells = (summary.started.run, short_date(summary.time, is_wide), summary.status, rounds, summary.quality, best)
+        table.add_row(*cells[: len(columns)])
+    console.print(table if summaries else "no runs; start one with: fedbus run start")
+
+
+def run_show(
+    run: RunArgument,
+    toml: Annotated[
+        bool, typer.Option("--toml", help="Print a run file. With run start --config, it starts the same run again.")
+    ] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the event run.started as JSON.")] = False,
+) -> None:
+    """Show a run's settings and its progress."""
+    use_running_fedbus()
+    (summary,) = asyncio.run(_summaries(run))
+    if toml:
+        # Import it here, because it takes long and the other commands do not need it.
+        from fedbus.agents.runtime.run_control.run_file import as_toml
+
+        typer.echo(as_toml(summary.started), nl=False)
+        return
+    if as_json:
+        typer.echo(summary.started.model_dump_json(indent=2, ensure_ascii=True))
+        return
+    config = summary.started.config
+    _, size, augmentations = config.steps
+    reason = f": {summary.finished.reason}" if summary.finished and summary.finished.reason else ""
+    metric, score = metric_of(config.kind), summary.score
+    wrong = config.labelling.error_rate if config.labelling.provider == "truth" else 0.0
+    rows = {
+        "status": f"{summary.status}{reason}{f' [{summary.code}]' if summary.code else ''}",
+        "started": f"{summary.time.astimezone():%Y-%m-%d %H:%M:%S}",
+        "models": f"{summary.models} of {number_of(config.rounds, 'rounds')}",
+        metric.name: "not evaluated yet" if score is None else metric.text(score.value),
+        **({"mean error": error} if score and (error := error_text(score.mean_absolute_error)) else {}),
+        **({"best": best_model(best)} if (best := summary.best) else {}),
+        "users": f"{config.users} with {examples_per_user(summary.started)}, {config.fraction:.0%} per round",
+        **({"partition": summary.started.partition} if summary.started.partition else {}),
+        **_closing(config),
+        "labels": f"{config.labelling.provider}{f', {100 * wrong:.3g}% wrong on purpose' if wrong else ''}",
+        "strategy": config.strategy,
+        "training": f"{number_of(config.training.epochs, 'epochs')}, learning rate {config.training.learning_rate:g}, "
+        f"{f'{augmentations} augmented copies' if size is None else f'batch size {size}'}, {config.training.encoding}",
+        "seed": str(config.seed),
+        **further_settings(config),
+    }
+    table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
+    table.add_column(style="dim")
+    table.add_column(overflow="fold")
+    for name, value in rows.items():
+        table.add_row(name, value)
+    console.print(table)
+
+
+def _closing(config: RunConfig) -> dict[str, str]:
+    """Return the row with the condition that closes a round."""
+    if (spec := config.asynchronous) is None:
+        return {"quorum": f"{config.quorum.fraction:.0%} within {config.quorum.deadline_s:g} s"}
+    conditions = [f"{number_of(spec.buffer, 'updates')}"] if spec.buffer else []
+    conditions += [f"{spec.period_s:g} s"] if spec.period_s else []
+    return {"new model": f"after {' or '.join(conditions)}"}
+
+
+def run_cancel(
+    run: RunArgument,
+    reason: Annotated[str, typer.Option("--reason", help="Reason, shown with the cancelled run.")] = "",
+) -> None:
+    """Cancel a run. Agents and clients stop working on it. Its events and models are kept."""
+    use_running_fedbus()
+    ended = asyncio.run(_cancel(run, reason))
+    if ended.status == "cancelled":
+        console.print(f"{run} is cancelled")
+    else:
+        console.print(f"{run} has already ended: {ended.status}")
+        raise typer.Exit(1)
+
+
+async def _cancel(run: str, reason: str) -> RunFinished:
+    # Import it here, because it takes long and the other commands do not need it.
+    from fedbus.agents.runtime.run_control.run_commands import cancel_run
+
+    async with Bus.connect(name="cli", wait_s=CONNECT_S) as bus:
+        return await cancel_run(bus, run, reason)
+
+
+def short_date(time: datetime, with_time: bool) -> str:
+    """Return the local date without the year, such as ``12-21 18:03``. For another year, return ``2025-12-21``."""
+    local = time.astimezone()
+    if local.year != datetime.now().year:
+        return f"{local:%Y-%m-%d}"
+    return f"{local:%m-%d %H:%M}" if with_time else f"{local:%m-%d}"
+
+
+def examples_per_user(started: RunStarted) -> str:
+    """Return how many examples each user has, such as ``20 images`` or ``up to 300 examples``."""
+    examples = number_of(started.config.images_per_user, noun_for_examples(started.config.kind))
+    scheme = started.partition or ""
+    if scheme.startswith("by-"):
+        return f"up to {examples}"
+    has_average = "+" in scheme or scheme.startswith(("dirichlet-split", "niid-dirichlet", "label-quantity"))
+    return f"an average of {examples}" if has_average else examples
+
+
+def best_model(best: ScoredRound | None) -> str:
+    """Return the accuracy or R² and the round of the best model, such as ``74.2%, round 2``."""
+    if best is None:
+        return ""
+    return f"{metric_in(best.score).text(best.score.value)}, {best.name if best.round else 'base'}"
+
+
+async def _summaries(run: str) -> list[ListedRun]:
+    """Return the summary of the run with this name, or for ``*`` those of all runs, oldest first.
+
+    Raises:
+        RunUnknownError: the bus has no run of this name.
+    """
+    summaries: dict[str, ListedRun] = {}
+    async with Bus.connect(name="cli", wait_s=CONNECT_S, create_streams=False) as bus:
+        if run != "*":
+            await find_run(bus, run)
+
+        async def read(subjects: list[str]) -> None:
+            async with bus.follow(subjects, live=False) as items:
+                async for item in items:
+                    if isinstance(item, Stored):
+                        update_summaries(summaries, item)
+
+        await read([events_of_type(event.TYPE, run) for event in SUMMARISED])
+        for name in [name for name, summary in summaries.items() if summary.finished is None]:
+            await read([events_of_type(event.TYPE, name) for event in BEFORE_TRAINING])
+    return list(summaries.values())
+
+
+def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
+    """Apply an event to the summaries, which are stored by the name of the run."""
+    data = stored.event.data
+    if isinstance(data, RunStarted):
+        summaries.setdefault(data.run, ListedRun(data, stored.time))
+    if (summary := summaries.get(data.run)) is None:
+        return
+    summary.phase.fold(data)
+    match data:
+        case RoundStarted():
+            summary.rounds_started += 1
+        case ModelPublished():
+            summary.models += 1
+        case ModelEvaluated():
+            summary.score = data.updated
+            summary.contenders = contenders_with(data, summary.contenders)
+        case RoundFailed():
+            summary.code = summary.code or data.code
+        case RunFinished():
+            summary.finished = summary.finished or data

@@ -1,0 +1,79 @@
+"""Open a run for a command that reads it: on the bus, or in a recording."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.runtime.connection import use_running_fedbus
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.recording.files import is_recording_name, load_recording
+from fedbus.bus.recording.opened import bus_of
+
+RunOrRecording = Annotated[
+    str, typer.Argument(metavar="RUN", help="Name of the run, path of a recording, or folder with one.")
+]
+RECORDING = "recording.jsonl.gz"
+"""Name of the recording in the folders that ``fedbus simulate --out`` and ``fedbus demo`` write."""
+
+NO_UPDATES = "This recording has no updates, so no model was computed again."
+"""What commands print if they would need the updates."""
+
+
+@dataclass(frozen=True)
+class RunSource:
+    """A run, and the bus or recording that has its events."""
+
+    bus: EventBus
+    started: RunStarted
+
+
+def recording_path(run: str) -> Path | None:
+    """Return the path of a recording if ``run`` is one or a folder with one. Return None if it is the name of a run.
+
+    Raises:
+        MalformedRecordingError: ``run`` is another path.
+    """
+    path = Path(run)
+    if is_recording_name(path):
+        return path
+    found = [file for file in path.iterdir() if is_recording_name(file)] if path.is_dir() else []
+    if path / RECORDING in found:
+        return path / RECORDING
+    if len(found) == 1:
+        return found[0]
+    if path.name == run:
+        return None
+    problem = f"has {len(found) or 'no'} recordings" if path.is_dir() else "is neither a recording nor a folder"
+    raise MalformedRecordingError(f"{run} {problem}", hint="give the path of a file that ends in .jsonl or .jsonl.gz")
+
+
+@contextlib.asynccontextmanager
+async def opened_run(run: str, *, command: str) -> AsyncIterator[RunSource]:
+    """Open a run until the end of the block.
+
+    Args:
+        run: name of a run on the bus, path of a recording, or folder with one.
+        command: name of the command, for the broker's connection list.
+
+    Raises:
+        MalformedRecordingError: the recording is damaged.
+        FedbusError: the broker cannot be reached, or has no such run.
+    """
+    if (path := recording_path(run)) is not None:
+        recording = load_recording(path)
+        bus = bus_of(recording)
+        yield RunSource(bus, await find_run(bus, recording.run))
+        return
+    use_running_fedbus()
+    async with Bus.connect(name=command, wait_s=CONNECT_S, create_streams=False) as connected:
+        yield RunSource(connected, await find_run(connected, run))

@@ -1,0 +1,248 @@
+"""``fedbus up`` and ``fedbus broker``: run the whole system or only its broker until Ctrl-C."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shlex
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.labeller.cache import adopt_store
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.connection import DEFAULT_STORE, InstanceInfo, misleading_variables, shared_connection
+from fedbus.agents.runtime.settings import MetricsSettings, variable
+from fedbus.agents.runtime.tasks import background
+from fedbus.agents.tools.cli.console import console, print_notice
+from fedbus.agents.tools.cli.local_instance import Store
+from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
+from fedbus.agents.tools.cli.stalled_runs import report_stalled_runs
+from fedbus.agents.tools.cli.started_clients import StartedClients
+from fedbus.agents.tools.system import AGENTS
+from fedbus.agents.tools.system.chromium import check_clients
+from fedbus.agents.tools.system.client_mix import ClientMix, ClientMixError, parse_clients
+from fedbus.agents.tools.system.local_system import System, make_streams, metrics_host, running_system
+from fedbus.agents.tools.system.settings import SystemSettings
+from fedbus.bus.broker.cluster import embedded_cluster, places
+from fedbus.bus.broker.settings import REPLICAS
+from fedbus.bus.process.logs import configure, without_login
+
+MAX_AGGREGATORS = 16
+"""Maximum number of aggregators. It also limits --metrics-port, because each agent has a port of its own."""
+NatsPort = Annotated[
+    int,
+    typer.Option(
+        "--nats-port",
+        envvar=variable(SystemSettings, "broker_port"),
+        min=0,
+        max=65_535,
+        help="Port of the broker. 0: any free port.",
+    ),
+]
+DashboardPort = Annotated[
+    int,
+    typer.Option(
+        "--port",
+        envvar=variable(GatewaySettings, "port"),
+        min=0,
+        max=65_535,
+        help="Port of the dashboard. 0: any free port.",
+    ),
+]
+MetricsPort = Annotated[
+    int | None,
+    typer.Option(
+        "--metrics-port",
+        envvar=variable(MetricsSettings, "port"),
+        min=0,
+        max=65_535 - len(AGENTS) - MAX_AGGREGATORS,
+        help="Port on which the first agent serves /metrics. Each further agent uses the next one. 0: any free ports. "
+        "Default: no metrics.",
+    ),
+]
+
+
+def _checked_size(cluster: int) -> int:
+    if cluster not in REPLICAS:
+        raise typer.BadParameter("--cluster is 1, 3 or 5")
+    return cluster
+
+
+Cluster = Annotated[
+    int,
+    typer.Option(
+        "--cluster", callback=_checked_size, help="Number of brokers in the cluster: 1, 3 or 5. Each stores all data."
+    ),
+]
+log = logging.getLogger(__name__)
+
+
+def given_clients(text: str) -> ClientMix:
+    """Parse the value of ``--clients``.
+
+    Raises:
+        typer.BadParameter: the value is invalid.
+    """
+    try:
+        return parse_clients(text)
+    except ClientMixError as error:
+        raise typer.BadParameter(str(error)) from None
+
+
+def up(
+    store: Store = DEFAULT_STORE,
+    port: DashboardPort = 8700,
+    host: Annotated[str, typer.Option("--host", help="IP address on which the dashboard listens.")] = "127.0.0.1",
+    nats_port: NatsPort = 4222,
+    clients: Annotated[
+        str, typer.Option("--clients", help="Clients to start too, such as browser:2 or native:2.")
+    ] = "none",
+    threads: Threads = None,
+    metrics_port: MetricsPort = None,
+    cluster: Cluster = 1,
+    sites: Annotated[
+        int | None,
+        typer.Option(
+            metavar="PORT",
+            min=1,
+            max=65_535,
+            help="Accept connections from the brokers of edge sites on this port of --host.",
+        ),
+    ] = None,
+    aggregators: Annotated[
+        int,
+        typer.Option(
+            "--aggregators",
+            min=1,
+            max=MAX_AGGREGATORS,
+            help="Number of aggregators. Several aggregators split large rounds.",
+        ),
+    ] = 1,
+    reload: Annotated[
+        bool,
+        typer.Option(
+            "--reload",
+            help="Restart agents when their source files change, and rebuild the dashboard when its sources do.",
+        ),
+    ] = False,
+) -> None:
+    """Run broker, agents and dashboard until Ctrl-C."""
+    mix = given_clients(clients)
+    check_clients(mix)
+    if (labelling := LabellerSettings()).openai_api_key is not None:
+        # Report an unusable key before anything is started.
+        labelling.api_key()
+    configure("up")
+    if labelling.openai_api_key is not None:
+        # Earlier versions cached the vision model's answers in the store. Copy them to the present cache.
+        adopt_store(store, labelling.cache)
+    system = running_system(
+        store,
+        store / "logs",
+        nats_port=nats_port,
+        gateway_port=port,
+        host=host,
+        agreed=shared_connection(store),
+        metrics_port=metrics_port,
+        cluster=cluster,
+        sites_port=sites,
+        aggregators=aggregators,
+    )
+    asyncio.run(until_interrupted(_up(system, mix, threads, reload)))
+
+
+async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None, reload: bool) -> None:
+    async with running as system:
+        system.connection.write(system.store)
+        metrics_port = system.metrics_port
+        console.print(f"dashboard  {system.connection.page()}", soft_wrap=True)
+        console.print(f"broker     {system.connection.nats_url}   logs  {system.logs}", soft_wrap=True)
+        if system.connection.hub:
+            where = without_login(system.connection.hub)
+            option = _store_option(system.store)
+            console.print(
+                f"sites      connect to {where}; print their login with: fedbus env site{option}", soft_wrap=True
+            )
+        if metrics_port is not None:
+            ports = ", ".join(f"{name} {metrics_port + index}" for index, name in enumerate(system.agents))
+            shown = ports if metrics_port else "free ports, see the logs"
+            console.print(f"metrics    /metrics on {metrics_host()}: {shown}", soft_wrap=True)
+        _warn_of_other_login(system.connection, system.store)
+        console.print(
+            f"Start a run in another terminal: {_start_command(system.store)}    Stop with Ctrl-C.", soft_wrap=True
+        )
+        # Keep running if all these clients fail, because others can join.
+        system.start_clients(mix, threads=threads, needed=False)
+        clients = StartedClients(mix, system.logs)
+        async with (
+            background(clients.report_failures(print_notice)),
+            background(
+                report_stalled_runs(system.connection.settings(), clients.none_joined, system.logs, print_notice)
+            ),
+        ):
+            if reload:
+                # Import it here, because it takes 0.1 s, and other commands import this module too.
+                from fedbus.agents.tools.cli.reload import reload_on_change
+
+                await reload_on_change(system)
+            await asyncio.Event().wait()
+
+
+def _start_command(store: Path) -> str:
+    """Return the command that starts a run from a terminal in this folder."""
+    option = _store_option(store)
+    return (
+        f'eval "$(fedbus env{option})" && fedbus run start --start-round'
+        if option
+        else "fedbus run start --start-round"
+    )
+
+
+def _warn_of_other_login(connection: InstanceInfo, store: Path) -> None:
+    """Print a warning if environment variables send commands to another broker or give them another login.
+
+    With another store than the default, commands need ``fedbus env`` anyway, which replaces these variables.
+    """
+    if not _store_option(store) and (names := misleading_variables(connection)):
+        console.print(
+            f"{', '.join(names)} in this shell point commands to another broker or login. To use this one: "
+            f"unset {' '.join(names)}",
+            soft_wrap=True,
+        )
+
+
+def _store_option(store: Path) -> str:
+    """Return the option that other commands need to find this store: none for the default store."""
+    is_default = store.absolute() == DEFAULT_STORE.absolute()
+    return "" if is_default else f" --store {shlex.quote(str(store))}"
+
+
+def broker(
+    store: Store = DEFAULT_STORE,
+    port: NatsPort = 4222,
+    cluster: Cluster = 1,
+) -> None:
+    """Run only the broker, a nats-server, until Ctrl-C. Start the agents with fedbus agent."""
+    configure("broker")
+    asyncio.run(until_interrupted(_broker(store, port, cluster)))
+
+
+async def _broker(store: Path, port: int, cluster: int) -> None:
+    connection = shared_connection(store)
+    async with embedded_cluster(store / "nats", places(cluster), port=port, passwords=connection.passwords) as servers:
+        connection = connection.model_copy(update={"nats_url": servers.url})
+        connection.write(store)
+        await make_streams(connection, replicas=servers.replicas)
+        option = _store_option(store)
+        note = "" if option else "; fedbus commands in this folder connect to it automatically"
+        console.print(f"NATS on {servers.url}{note}", soft_wrap=True)
+        _warn_of_other_login(connection, store)
+        users = "fedbus commands and your own programs" if option else "your own programs"
+        console.print(f'For {users}: eval "$(fedbus env{option})"', soft_wrap=True)
+        code = await servers.wait()
+        log.error("the broker exited with code %s", code)
+        raise typer.Exit(1)

@@ -1,0 +1,225 @@
+"""``fedbus simulate``: carry out a whole run in one process."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Annotated, Any, cast, get_args
+
+import typer
+
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.views.metric import metric_in
+from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
+from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.runtime.run_control.data_models import read_run_with_model
+from fedbus.agents.runtime.run_control.from_run import successor_of
+from fedbus.agents.runtime.run_control.run_commands import new_run_name
+from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
+from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.tools.analysis.model_export import ExportFormat, check_model_outputs, fetched_model, write_model
+from fedbus.agents.tools.analysis.report import check_report_outputs
+from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
+from fedbus.agents.tools.analysis.users.measure import measure_users
+from fedbus.agents.tools.cli import options as o
+from fedbus.agents.tools.cli.console import console, errors, print_progress
+from fedbus.agents.tools.cli.progress_bar import progress_bar
+from fedbus.agents.tools.cli.report import make_report
+from fedbus.agents.tools.cli.run_config_options import given_settings, round_choice
+from fedbus.agents.tools.cli.run_options import run_of_options, with_options_of
+from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
+from fedbus.agents.tools.cli.runs import reject_other_options, run_start
+from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
+from fedbus.agents.tools.simulation.fleet_spec import FLEETS
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from fedbus.artifacts.progress import repeating
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.recording.files import check_recording_name, check_recording_output
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import valid_token
+
+OWN_OPTIONS = ("workers", "devices", "together", "recording", "out", "include")
+"""Parameters of the command that do not describe the run."""
+
+
+Workers = Annotated[
+    int | None,
+    typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
+]
+Devices = Annotated[
+    str | None,
+    typer.Option(
+        "--devices",
+        metavar="NAME,SETTING=VALUE…",
+        help=f"Devices of the users, which decide in virtual time which updates are late or lost: "
+        f"{', '.join(FLEETS)}, or a file. Default: no update is late or lost.",
+    ),
+]
+RecordingFile = Annotated[
+    Path | None,
+    typer.Option("--record", metavar="FILE", help="Recording to write: NAME.jsonl, or NAME.jsonl.gz."),
+]
+OutFolder = Annotated[
+    Path | None, typer.Option("-o", "--out", help="Folder for the report, a recording and the best model.")
+]
+IncludedObjects = Annotated[
+    str,
+    typer.Option(
+        "--include",
+        help="Objects in the recording: summary (no updates), replay (those that fedbus replay needs) or all (also "
+        "examples and artifacts).",
+    ),
+]
+
+
+@with_options_of(run_start, without=("start_round", "site"))
+def simulate_command(
+    context: typer.Context,
+    users: o.Users = 100,
+    workers: Workers = None,
+    devices: Devices = None,
+    together: Annotated[
+        bool,
+        typer.Option(
+            "--together",
+            help="Train many users in one call. That is faster for small models, but the last digits of the model "
+            "differ from those of a live run.",
+        ),
+    ] = False,
+    recording: RecordingFile = None,
+    out: OutFolder = None,
+    include: IncludedObjects = "summary",
+    **options: Any,
+) -> None:
+    """Simulate a run in one process: no broker, no clients, and no files unless you ask for them.
+
+    The model is the same as that of a live run with the same settings. Exit with 0 if the run completed.
+    """
+    outputs = Outputs.checked(out, recording, include)
+    run = valid_token(options["name"] or new_run_name("simulation"))
+    from_run, from_round, settings = options["from_run"], options["from_round"], options["settings"]
+    if from_round is not None and not from_run:
+        raise typer.BadParameter("--round needs --from RUN; the number of rounds is --rounds")
+    if from_run and settings is not None:
+        raise typer.BadParameter("--from and --config exclude each other: both name the settings")
+    with temporary_folder("simulate") as folder:
+        copies = None
+        if from_run:
+            choice = round_choice(from_round)
+            file, copies = asyncio.run(_from_run(context, from_run, choice, folder))
+        elif settings is not None:
+            reject_other_options(context, OWN_OPTIONS)
+            file = read_run_with_model(settings, print_progress)
+        else:
+            file = run_of_options(context, {**options, "users": users})
+        if file.note:
+            console.print(file.note, soft_wrap=True)
+        simulate_and_write(run, file, SimulationOptions(workers, devices, together=together), copies, outputs)
+
+
+@dataclass(frozen=True)
+class Outputs:
+    """What to write after a simulation: a folder with the report, and a recording with these objects."""
+
+    out: Path | None
+    recording: Path | None
+    include: RecordedObjects
+
+    @classmethod
+    def checked(cls, out: Path | None, recording: Path | None, include: str) -> Outputs:
+        """Return the outputs, after a check that they can be written.
+
+        Raises:
+            typer.BadParameter: ``include`` has another value, or nothing is recorded.
+            FedbusError: a file exists, and fedbus did not write it.
+        """
+        if include not in get_args(RecordedObjects):
+            raise typer.BadParameter(f"--include is {', '.join(get_args(RecordedObjects))}")
+        if include != "summary" and out is None and recording is None:
+            raise typer.BadParameter("--include needs --record or --out, where the recording is written")
+        if recording is not None:
+            check_recording_name(recording)
+            check_recording_output(recording)
+        if out is not None:
+            check_report_outputs(out)
+            check_recording_output(out / RECORDING)
+            check_model_outputs(out)
+        return cls(out, recording, cast(RecordedObjects, include))
+
+
+def simulate_and_write(
+    run: str, file: RunFile, options: SimulationOptions, copies: CopiedSources | None, outputs: Outputs
+) -> None:
+    """Simulate a run with a progress bar, print its summary, and write the outputs. Exit with 1 if it failed."""
+    with _progress(file.config.rounds) as watch:
+        chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
+        simulated = simulate(run, file.config, file.sources, chosen, copies)
+    asyncio.run(_write(simulated, outputs))
+    if simulated.finished.status != "completed":
+        errors.print(f"{run} {simulated.finished.status}: {simulated.finished.reason}", soft_wrap=True)
+        if simulated.started.simulated and simulated.started.simulated.devices:
+            errors.print("Devices that are offline or drop out never answer: use a lower --quorum.")
+        raise typer.Exit(1)
+
+
+async def _from_run(
+    context: typer.Context, run: str, choice: RoundChoice, folder: Path
+) -> tuple[RunFile, CopiedSources]:
+    """Return the settings of a run that starts from a model of another one, and copy what it needs."""
+    async with opened_run(run, command="simulate") as source:
+        changes = given_settings(context, source.started.config.users)
+        new = await successor_of(source.bus, source.started, choice, changes)
+        if new.warning:
+            errors.print(new.warning, soft_wrap=True)
+        console.print(f"the simulation starts from {new}", soft_wrap=True)
+        assert not isinstance(new.file.sources, RunSources)
+        return new.file, await copy_sources(source.bus, new.file.sources, folder)
+
+
+async def _write(simulated: SimulatedBus, outputs: Outputs) -> None:
+    """Write what was asked for, and print the run's summary.
+
+    Printing comes last. It fails if the output is piped to a program that has ended, such as ``head``, and the folder
+    would then mix files of this run with those of an earlier one.
+    """
+    bus, run, out = simulated.bus, simulated.started.run, outputs.out
+    paths = [path for path in (outputs.recording, out and out / RECORDING) if path]
+    for path in paths:
+        await record_run(bus, run, path, include=outputs.include)
+    if out is not None and simulated.finished.rounds:
+        async with fetched_model(bus, simulated.started, BEST) as model:
+            paths += await asyncio.to_thread(write_model, model, out, (ExportFormat.ONNX,))
+    await make_report(bus, run, out, users=await _held_back_results(simulated))
+    for path in paths:
+        console.print(str(path), soft_wrap=True)
+
+
+async def _held_back_results(simulated: SimulatedBus) -> UserResults | None:
+    """Let the last model predict the examples that were held back from each user, which no round did."""
+    if not simulated.started.config.held_back:
+        return None
+    with suppress(NoUserResultsError, ObjectMissingError):
+        events = list(simulated.bus.log)
+        return await measure_users(simulated.bus, events, alone=False, workers=available_cores())
+    return None
+
+
+@contextmanager
+def _progress(rounds: int) -> Iterator[Any]:
+    """Show how far a run is. Yield a function that takes its events."""
+    done = 0
+    with progress_bar("rounds", rounds) as show, repeating(lambda text: show(done, text=text)) as begin:
+        begin("evaluating the base model, and training round 1")
+
+        def watch(stored: Stored) -> None:
+            nonlocal done
+            if isinstance(data := stored.event.data, ModelEvaluated):
+                metric, done = metric_in(data.updated), data.round
+                begin(f"round {data.round}: {metric.name} {metric.text(data.updated.value)}")
+
+        yield watch

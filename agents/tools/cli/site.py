@@ -1,0 +1,119 @@
+"""``fedbus site``: edge sites, which keep their users' examples and send updates to the hub, the main fedbus."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from pydantic import TypeAdapter, ValidationError
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.site_users import SiteName
+from fedbus.agents.runtime.connection import DEFAULT_STORE, dashboard_url, shared_connection
+from fedbus.agents.runtime.location import SITE_FILE
+from fedbus.agents.runtime.run_control.site_setup import make_site
+from fedbus.agents.runtime.settings import SiteSettings, variable
+from fedbus.agents.runtime.tasks import background
+from fedbus.agents.tools.cli.aliases import AliasCommand
+from fedbus.agents.tools.cli.console import console, print_notice
+from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
+from fedbus.agents.tools.cli.options import PARTITION, SEED, Examples
+from fedbus.agents.tools.cli.serve import DashboardPort, given_clients
+from fedbus.agents.tools.cli.started_clients import StartedClients
+from fedbus.agents.tools.system.chromium import check_clients
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import System
+from fedbus.agents.tools.system.site import running_site
+from fedbus.bus.process.logs import configure
+from fedbus.data.dataset import load_dataset
+from fedbus.data.partition import partition
+
+app = typer.Typer(
+    help="Run an edge site, which keeps its users' examples and sends updates to the hub, the main fedbus.",
+    no_args_is_help=True,
+)
+log = logging.getLogger(__name__)
+
+
+def _checked_name(name: str) -> str:
+    try:
+        return TypeAdapter(SiteName).validate_python(name)
+    except ValidationError:
+        raise typer.BadParameter(
+            "a site name has 1 to 40 letters, digits, '-' and '_', and begins with a letter or digit"
+        ) from None
+
+
+@app.command(cls=AliasCommand)
+def prepare(
+    dataset: Annotated[Path, typer.Argument(help="Dataset folder, written by fedbus data prepare.")],
+    name: Annotated[
+        str, typer.Option("--name", callback=_checked_name, help="Name of the site. It must be unique at the hub.")
+    ],
+    out: Annotated[Path, typer.Option("--out", "-o", help="Folder for the site's data. It stays at the site.")],
+    users: Annotated[
+        int, typer.Option("--users", min=1, max=100_000, help="Number of users to partition the examples across.")
+    ] = 10,
+    examples: Examples = 20,
+    scheme: Annotated[str, typer.Option("--partition", help=PARTITION)] = "in-order",
+    seed: Annotated[int, typer.Option("--seed", min=0, help=SEED)] = 0,
+) -> None:
+    """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
+    loaded = load_dataset(dataset)
+    site = make_site(name, loaded, partition(loaded, users, examples, scheme, seed=seed), out)
+    console.print(f"{name}: {number_of(len(site.users), 'users')}, whose examples stay in {out}", soft_wrap=True)
+    console.print(f"copy {out / SITE_FILE} to the hub, and start a run there with --site {SITE_FILE}", soft_wrap=True)
+
+
+@app.command()
+def up(
+    folder: Annotated[Path, typer.Argument(help="Folder of the site, written by fedbus site prepare.")],
+    hub: Annotated[
+        str,
+        typer.Option(
+            envvar=variable(SiteSettings, "hub"),
+            show_default=False,
+            help="Address of the hub, including the login. To print it, run fedbus env site at the hub.",
+        ),
+    ],
+    port: DashboardPort = 8700,
+    host: Annotated[str, typer.Option("--host", help="IP address on which the dashboard listens.")] = "127.0.0.1",
+    clients: Annotated[
+        str, typer.Option("--clients", help="Clients to start too, such as browser:2 or native:2.")
+    ] = "none",
+    threads: Threads = None,
+) -> None:
+    """Run an edge site until Ctrl-C: its connection to the hub, a labeller and a gateway.
+
+    Clients that are started in the site's folder find its gateway.
+    """
+    mix = given_clients(clients)
+    check_clients(mix)
+    configure("site")
+    store = folder / DEFAULT_STORE
+    system = running_site(
+        folder,
+        hub,
+        store,
+        store / "logs",
+        gateway_port=port,
+        host=host,
+        agreed=shared_connection(store),
+        say=log.warning,
+    )
+    asyncio.run(until_interrupted(_up(system, mix, threads)))
+
+
+async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None) -> None:
+    async with running as system:
+        system.connection.write(system.store)
+        console.print(f"dashboard  {dashboard_url(system.connection.env())}", soft_wrap=True)
+        console.print(f"joined the hub; logs    {system.logs}   Stop with Ctrl-C.", soft_wrap=True)
+        # Keep running if all these clients fail, because others can join.
+        system.start_clients(mix, threads=threads, needed=False)
+        async with background(StartedClients(mix, system.logs).report_failures(print_notice)):
+            await asyncio.Event().wait()

@@ -1,0 +1,153 @@
+"""``fedbus sweep``: simulate the runs of a sweep file, and write their results as tables."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from rich import box
+from rich.table import Table
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.metric import Metric
+from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.tools.cli.console import console, errors, print_progress
+from fedbus.agents.tools.cli.experiment_display import ExperimentDisplay
+from fedbus.agents.tools.cli.long_running import INTERRUPTED
+from fedbus.agents.tools.experiments.chosen_measure import choose_measure, user_models
+from fedbus.agents.tools.experiments.execution import simulate_runs
+from fedbus.agents.tools.experiments.outputs import check_tables, write_tables
+from fedbus.agents.tools.experiments.progress import ExperimentProgress
+from fedbus.agents.tools.experiments.recordings import RunRecordings
+from fedbus.agents.tools.experiments.results import MEASURES, Measure, SweepResults
+from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
+from fedbus.agents.tools.experiments.state_file import StateWriter
+from fedbus.agents.tools.experiments.sweep_file import Sweep, read_sweep_file
+from fedbus.agents.tools.experiments.text_table import TextTable, measure_name, text_table
+
+
+def sweep(
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="Sweep file: settings of a run, and lists of values under grid.")
+    ],
+    out: Annotated[
+        Path | None,
+        typer.Option("-o", "--out", help="Folder for the recordings and tables. Default: runs/ and the file's name."),
+    ] = None,
+    short: Annotated[bool, typer.Option("--short", help="Use the settings under short, for a quick try.")] = False,
+    metric: Annotated[
+        str | None,
+        typer.Option(
+            "--metric",
+            help=f"What a table with columns shows: {', '.join(MEASURES)}. Default: final, or users with personal "
+            "models and held_back.",
+        ),
+    ] = None,
+    workers: Annotated[
+        int | None,
+        typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
+    ] = None,
+    dashboard: Annotated[
+        bool, typer.Option("--dashboard", help="Serve the results live for a browser on this machine.")
+    ] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="List the runs, and simulate nothing.")] = False,
+) -> None:
+    """Simulate a run for each combination of settings and seed, and write the results as tables.
+
+    If it is interrupted, the same command continues it. Exit with 1 if a run failed.
+    """
+    wanted = measure_of(metric)
+    planned = read_sweep_file(file, short=short, models=DataModels(print_progress))
+    measure, note = choose_measure(wanted, [user_models(planned.runs)])
+    if note:
+        print_progress(note)
+    folder = out or EXPERIMENTS / f"{file.stem}{'-short' if short else ''}"
+    recordings = RunRecordings(folder / RUNS)
+    if dry_run:
+        _list(planned, recordings)
+        return
+    check_tables(folder)
+    with contextlib.ExitStack() as stack:
+        if dashboard:
+            # Imported here, because a web server loads slowly.
+            from fedbus.agents.tools.experiments.dashboard import dashboard_of
+
+            errors.print(f"dashboard: {stack.enter_context(dashboard_of(folder))}", soft_wrap=True)
+        code = _simulate(planned, folder, recordings, measure, workers)
+        if dashboard and code != INTERRUPTED and errors.is_terminal:
+            errors.print("The dashboard stays open until Ctrl-C.")
+            with contextlib.suppress(KeyboardInterrupt):
+                threading.Event().wait()
+    raise typer.Exit(code)
+
+
+def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: Measure, workers: int | None) -> int:
+    """Simulate the runs, print and write their results, and return the exit code."""
+    writer = StateWriter(folder, planned, recordings, measure)
+    with ExperimentDisplay(planned.runs, lambda state: _best(planned, state, measure)) as display:
+        state = display.progress
+        steps = simulate_runs(planned.runs_by_seed, recordings, workers, stop=display.interruption.is_noted)
+        interrupted = display.follow(steps, writer.write)
+    writer.write(state, is_over=True)
+    results = SweepResults(planned, state.scores)
+    console.print(rich_table(text_table(results, measure)))
+    for path in write_tables(results, folder, measure):
+        console.print(str(path), soft_wrap=True)
+    if not (interrupted or state.problems):
+        console.print(f"digest of the models: {results.digest}", soft_wrap=True)
+    if state.problems:
+        errors.print(
+            f"{number_of(len(state.problems), 'runs')} failed. The same command tries them again.", soft_wrap=True
+        )
+    if interrupted:
+        errors.print("interrupted; the same command simulates the other runs")
+    return INTERRUPTED if interrupted else int(bool(state.problems))
+
+
+def measure_of(name: str | None) -> Measure | None:
+    """Return the measure of this name, or None without a name.
+
+    Raises:
+        typer.BadParameter: no measure has this name.
+    """
+    if name is None:
+        return None
+    for measure in MEASURES:
+        if measure == name:
+            return measure
+    raise typer.BadParameter(f"--metric is {', '.join(MEASURES)}, not {name!r}")
+
+
+def rich_table(table: TextTable) -> Table:
+    """Return a table for the terminal."""
+    shown = Table(box=box.SIMPLE_HEAD, show_edge=False, caption=table.caption, caption_justify="left")
+    for at, heading in enumerate(table.headings):
+        shown.add_column(heading, justify="left" if at < table.labels else "right")
+    for row in table.rows:
+        shown.add_row(*row)
+    return shown
+
+
+def _list(planned: Sweep, recordings: RunRecordings) -> None:
+    runs = {run.digest: run for run in planned.runs}
+    for run in planned.runs_by_seed:
+        console.print(f"{run.name}{' (simulated before)' if recordings.find(run) else ''}", soft_wrap=True)
+    left = sum(recordings.find(run) is None for run in runs.values())
+    console.print(f"{number_of(len(planned.runs), 'runs')}, {left} to simulate")
+
+
+def _best(planned: Sweep, state: ExperimentProgress, measure: Measure) -> str:
+    """Return a text with the best settings so far."""
+    results = SweepResults(planned, state.scores)
+    if (best := results.best(measure)) is None:
+        return ""
+    entry, spread = best
+    return f"best so far: {entry.name or 'this run'}, {_result_text(results.metric, measure, spread.mean)}"
+
+
+def _result_text(metric: Metric, measure: Measure, value: float) -> str:
+    text = f"{value:.3f}" if measure == "loss" else metric.text(value)
+    return f"{measure_name(measure, metric)} {text}"

@@ -1,0 +1,136 @@
+"""``fedbus token``: create, list and revoke tokens, which give clients and browsers access to the gateway."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from datetime import UTC, datetime, timedelta
+from typing import Annotated
+
+import typer
+from rich.table import Table
+
+from fedbus.agents.core.client_protocol.access import ROLES
+from fedbus.agents.runtime.connection import use_running_fedbus
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.tools.cli.console import console, errors
+from fedbus.bus.client import Bus
+from fedbus.bus.schemas.tokens import Role, TokenLimits, TokenRecord, new_token
+
+app = typer.Typer(
+    no_args_is_help=True, help="Create, list and revoke tokens for watching, training and administration."
+)
+_DURATION = re.compile(r"(\d{1,6})([smhd])")
+_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
+
+
+def parse_duration(text: str) -> timedelta:
+    """Parse a duration such as ``90s``, ``30m``, ``12h`` or ``7d``.
+
+    Raises:
+        typer.BadParameter: the text is not a duration, or it is zero.
+    """
+    match = _DURATION.fullmatch(text)
+    if match is None or int(match[1]) == 0:
+        raise typer.BadParameter(f"{text!r} is not like 90s, 30m, 12h or 7d")
+    return timedelta(seconds=int(match[1]) * _SECONDS[match[2]])
+
+
+def parse_role(text: str) -> Role:
+    """Return the role of this name.
+
+    Raises:
+        typer.BadParameter: the role does not exist.
+    """
+    for role in ROLES:
+        if role == text:
+            return role
+    raise typer.BadParameter(f"{text!r} is not one of {', '.join(ROLES)}")
+
+
+@app.command()
+def create(
+    role: Annotated[
+        str, typer.Option("--role", help="Role: watch, train or admin. Each role includes the ones before it.")
+    ],
+    note: Annotated[
+        str, typer.Option("--note", help="Note about the token's purpose, shown by fedbus token list.")
+    ] = "",
+    clients: Annotated[
+        int | None,
+        typer.Option("--clients", min=1, help="Maximum number of clients connected at once. Default: no limit."),
+    ] = None,
+    rate: Annotated[
+        float | None,
+        typer.Option(
+            "--rate", min=1, help="Maximum upload rate of its clients together, in bytes per second. Default: no limit."
+        ),
+    ] = None,
+    expires: Annotated[
+        str, typer.Option("--expires", help="Lifetime, such as 90s, 30m, 12h or 7d. Default: no limit.")
+    ] = "",
+) -> None:
+    """Create a token and print it. It cannot be shown again, because only its hash is stored."""
+    until = datetime.now(UTC) + parse_duration(expires) if expires else None
+    limits = TokenLimits(clients=clients, bytes_per_s=rate)
+    token, record = new_token(parse_role(role), note=note[:100], limits=limits, expires=until)
+    use_running_fedbus()
+    asyncio.run(_put(record))
+    typer.echo(token)
+    errors.print(f"token {record.id}, role {record.role}{_limits(record)}. It cannot be shown again.", style="dim")
+
+
+@app.command("list")
+def list_tokens(
+    ended_too: Annotated[bool, typer.Option("--all", help="Include revoked and expired tokens.")] = False,
+) -> None:
+    """List valid tokens with their roles and limits."""
+    use_running_fedbus()
+    now = datetime.now(UTC)
+    records = [record for record in asyncio.run(_all()) if ended_too or not record.ended(now)]
+    table = Table(box=None, padding=(0, 1, 0, 0), pad_edge=False, header_style="dim")
+    for name in ("id", "role", "state", "created"):
+        table.add_column(name, no_wrap=True)
+    table.add_column("limits and note", overflow="fold")
+    for record in records:
+        # The last word of the reason is "revoked" or "expired".
+        state = (record.ended(now) or "valid").split()[-1]
+        about = ", ".join(filter(None, (_limits(record).removeprefix(", "), record.note)))
+        table.add_row(record.id, record.role, state, f"{record.created.astimezone():%m-%d}", about)
+    console.print(table if records else "no tokens; create one with: fedbus token create --role train")
+
+
+@app.command()
+def revoke(
+    name: Annotated[str, typer.Argument(metavar="ID", help="Id of the token, as fedbus token list shows it.")],
+) -> None:
+    """Revoke a token. Its clients are disconnected within two seconds, and their tasks are reassigned."""
+    use_running_fedbus()
+    record = asyncio.run(_revoke(name))
+    console.print(f"{record.id} is revoked")
+
+
+def _limits(record: TokenRecord) -> str:
+    limits, text = record.limits, ""
+    if limits.clients is not None:
+        text += f", {limits.clients} clients at once"
+    if limits.bytes_per_s is not None:
+        text += f", {limits.bytes_per_s:g} bytes/s"
+    if record.expires is not None:
+        text += f", until {record.expires.astimezone():%Y-%m-%d %H:%M:%S}"
+    return text
+
+
+async def _put(record: TokenRecord) -> None:
+    async with Bus.connect(name="token", wait_s=CONNECT_S) as bus:
+        await bus.tokens.put(record)
+
+
+async def _all() -> list[TokenRecord]:
+    async with Bus.connect(name="token", wait_s=CONNECT_S, create_streams=False) as bus:
+        return await bus.tokens.all()
+
+
+async def _revoke(name: str) -> TokenRecord:
+    async with Bus.connect(name="token", wait_s=CONNECT_S) as bus:
+        return await bus.tokens.revoke(name)

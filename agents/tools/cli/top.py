@@ -1,0 +1,172 @@
+"""``fedbus top``: show the agents, queues, clients and open runs of a bus."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import time
+from collections.abc import AsyncIterator, Callable
+from datetime import UTC, datetime
+from typing import Annotated
+
+import typer
+from rich.live import Live
+
+from fedbus.agents.client.address import GatewayUnreachableError
+from fedbus.agents.client.handshake import GatewayRefusedError
+from fedbus.agents.core.schemas.events import Heartbeat
+from fedbus.agents.core.views.status import BEFORE_TRAINING
+from fedbus.agents.runtime.connection import use_running_fedbus
+from fedbus.agents.runtime.process import HEARTBEAT_S
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.runtime.tasks import background
+from fedbus.agents.tools.cli.clients import AdminToken, Gateway, administrators_token, ask_for_clients, find_gateway
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.live_render import keep_drawing
+from fedbus.agents.tools.cli.local_instance import AGENTS
+from fedbus.agents.tools.cli.long_running import until_interrupted
+from fedbus.agents.tools.cli.run_list import SUMMARISED, update_summaries
+from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
+from fedbus.agents.tools.cli.top_view import BusPicture, BusView, bus_json
+from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.client import Bus, CaughtUp
+from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import events_of_type
+
+POLL_S, ANSWER_S = 2.0, 1.0
+"""Seconds between two requests to broker and gateway, and to wait for an answer of the broker."""
+TOKEN_S = 600.0
+"""Seconds until the token for the gateway is replaced. Each token leaves a record on the bus, so tokens
+are not replaced more often."""
+LISTEN_S = HEARTBEAT_S + 0.5
+"""Seconds in which every running agent sends at least one heartbeat."""
+CHECK_S = 0.1
+"""Seconds between two checks whether all answers have arrived."""
+PLAIN_LINES = 1_000
+"""Maximum number of lines that are printed without a terminal. This is enough for almost every bus."""
+
+
+def top(
+    gateway: Gateway = "",
+    token: AdminToken = "",
+    as_json: Annotated[bool, typer.Option("--json", help="Print one snapshot as a JSON object.")] = False,
+) -> None:
+    """Show agents, queues, dead letters, clients and open runs of a bus, live.
+
+    Without a terminal, one snapshot is printed.
+    """
+    asyncio.run(until_interrupted(_top(use_running_fedbus(), gateway, token, as_json)))
+
+
+async def _top(load_settings: Callable[[], BusSettings], gateway: str, token: str, as_json: bool) -> None:
+    async with (
+        Bus.connect(load_settings, name="top", wait_s=CONNECT_S, create_streams=False) as bus,
+        bus_monitor(bus, gateway, token) as monitor,
+    ):
+        view = monitor.view
+        if console.is_interactive and not as_json:
+            await monitor.first_answers()
+            with Live(console=console, auto_refresh=False) as live:
+                await keep_drawing(live, lambda height: BusPicture(view, datetime.now(UTC), height))
+        await monitor.complete()
+        if as_json:
+            typer.echo(json.dumps(bus_json(view, datetime.now(UTC))))
+        else:
+            console.print(BusPicture(view, datetime.now(UTC), PLAIN_LINES))
+
+
+async def _until(condition: Callable[[], bool], *, within_s: float) -> None:
+    """Wait until the condition holds, at most ``within_s`` seconds."""
+    end = time.monotonic() + within_s
+    while time.monotonic() < end:
+        if condition():
+            return
+        await asyncio.sleep(CHECK_S)
+
+
+class BusMonitor:
+    """Collects the state of a bus in ``view``, from heartbeats, events, the broker and the gateway."""
+
+    def __init__(self, bus: Bus, gateway: str, token: str) -> None:
+        address = bus.connection.settings.place
+        self.view = BusView(address, datetime.now(UTC))
+        self._bus = bus
+        self._gateway, self._token = gateway, token
+        self._pending = {"runs", "clients", "queues"}
+
+    async def complete(self) -> None:
+        """Wait for the first answers of broker and gateway, and for heartbeats of all agents.
+
+        If an agent is not running, this ends after ``QUIET_S`` seconds, when the agent counts as missing.
+        """
+        listened_at = time.monotonic() + LISTEN_S
+
+        def has_all() -> bool:
+            roles = {role for role, _ in self.view.beats}
+            return time.monotonic() > listened_at and not self._pending and roles.issuperset(AGENTS)
+
+        await _until(has_all, within_s=QUIET_S + CHECK_S)
+
+    async def first_answers(self) -> None:
+        """Wait for the first answers of broker and gateway, so that the first frame does not show missing data."""
+        await _until(lambda: not self._pending, within_s=2 * ANSWER_S)
+
+    async def read_heartbeats(self) -> None:
+        """Read heartbeats until cancelled."""
+        async with self._bus.subscribe_live(Heartbeat) as beats:
+            async for beat in beats:
+                self.view.beats[beat.role, beat.id] = beat, datetime.now(UTC)
+
+    async def follow(self) -> None:
+        """Follow the runs until cancelled."""
+        async with self._bus.follow([events_of_type(event.TYPE) for event in (*SUMMARISED, *BEFORE_TRAINING)]) as items:
+            async for item in items:
+                if isinstance(item, Stored):
+                    update_summaries(self.view.runs, item)
+                elif isinstance(item, CaughtUp):
+                    self._pending.discard("runs")
+
+    async def poll_broker(self) -> None:
+        """Request the queue lengths and the number of events every ``POLL_S`` seconds until cancelled."""
+        while True:
+            self.view.connected = self._bus.statistics().connected
+            if self.view.connected:
+                self.view.measured = await self._bus.measure_all(within_s=ANSWER_S)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(ANSWER_S):
+                        self.view.counts.append((datetime.now(UTC), await self._bus.last_sequence()))
+                self._pending.discard("queues")
+            await asyncio.sleep(POLL_S)
+
+    async def poll_gateway(self) -> None:
+        """Request the connected clients every ``POLL_S`` seconds until cancelled."""
+        while True:
+            with contextlib.suppress(
+                GatewayRefusedError, GatewayUnreachableError, BrokerUnavailableError, PermissionDeniedError
+            ):
+                async with administrators_token(self._token, lasts_s=2 * TOKEN_S) as token:
+                    renew = time.monotonic() + TOKEN_S
+                    while time.monotonic() < renew:
+                        gateway = find_gateway(self._gateway, self._token)
+                        self.view.clients = await ask_for_clients(gateway, token, is_fresh=not self._token)
+                        self._pending.discard("clients")
+                        await asyncio.sleep(POLL_S)
+                continue
+            self.view.clients = None
+            self._pending.discard("clients")
+            await asyncio.sleep(POLL_S)
+
+
+@contextlib.asynccontextmanager
+async def bus_monitor(bus: Bus, gateway: str, token: str) -> AsyncIterator[BusMonitor]:
+    """Yield a monitor that is updated until the end of the block."""
+    monitor = BusMonitor(bus, gateway, token)
+    async with (
+        background(monitor.read_heartbeats()),
+        background(monitor.follow()),
+        background(monitor.poll_broker()),
+        background(monitor.poll_gateway()),
+    ):
+        yield monitor

@@ -1,0 +1,311 @@
+"""Render the state of a run for a terminal of any size."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import islice
+
+from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import Progress
+from fedbus.agents.core.views.best import choice_note, name_of
+from fedbus.agents.core.views.metric import Metric, metric_of
+from fedbus.agents.core.views.pace import about, time_left
+from fedbus.agents.core.views.round import RoundView, seconds_between
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.tools.analysis.report.table import BEST
+from fedbus.agents.tools.cli.console import one_line
+from fedbus.agents.tools.cli.event_lines import attack_text, kind_of, marked_user, things_in
+from fedbus.agents.tools.cli.run_progress import newest_round, waits_for
+from fedbus.agents.tools.cli.terminal_layout import (
+    Listing,
+    as_segments,
+    bar,
+    beside,
+    cells,
+    clock,
+    columns,
+    is_plain,
+    lines_of,
+    packed,
+    rate,
+    sparkline,
+    stacked,
+)
+
+WIDE = 116
+"""Terminal width, in columns, from which the table of rounds is drawn next to the clients and the latest events."""
+LOW = 18
+"""Below this height in lines, the loss is shown only in the table, and users only as counts."""
+TABLE_WIDTH, LABEL_WIDTH, BAR_WIDTH, BAR_TEXT, SPARK_WIDTH = 66, 9, 40, 43, 40
+"""Widths in columns: of the table of rounds, of the labels before other lines, of the longest progress bar, of the text
+after it, and of the longest chart."""
+STATUS_STYLES = {"completed": "bold green", "failed": "bold red", "cancelled": "bold yellow"}
+WORK = {"predict": "predicting", "train": "training", "upload": "uploading"}
+STATES = {
+    "accepted": ("accepted", "█", "#", "green"),
+    "submitted": ("uploaded", "▓", "=", "cyan"),
+    "working": ("working", "▒", "+", "yellow"),
+    "assigned": ("assigned", "░", "-", "blue"),
+    "labelled": ("labelled", "·", ".", "dim"),
+    "waiting": ("waiting", "_", "_", "dim"),
+    "stale": ("stale", "~", "~", "magenta"),
+    "rejected": ("rejected", "×", "x", "red"),
+}
+"""For each state of a user: its label, its character, that for terminals without block characters, and its style.
+
+A stale update does not count, for example because its round had already ended."""
+
+
+@dataclass(frozen=True)
+class RunPicture:
+    """A drawing of ``view`` at the time ``now``. It has at most ``height`` lines and fits any terminal width.
+
+    ``latest`` are lines about the latest events, newest last. ``missing`` are lines about why the run does not advance,
+    such as an agent that is not running.
+    """
+
+    view: RunView
+    now: datetime
+    height: int
+    latest: Sequence[str] = ()
+    missing: Sequence[str] = ()
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        """Render the lines for this console."""
+        head = lines_of(console, options, self._head(options.max_width, plain=is_plain(options)))
+        free = self.height - len(head)
+        rounds, work, latest = _rounds(self.view), _work(self.view), _latest(self.latest)
+        if options.max_width >= WIDE:
+            left = stacked(console, options.update(width=TABLE_WIDTH), free, [rounds])
+            rest = options.update(width=options.max_width - TABLE_WIDTH - 2)
+            body = beside(left, stacked(console, rest, free, [work, latest]), TABLE_WIDTH + 2)
+        else:
+            body = stacked(console, options, free, [rounds, work, latest])
+        yield from as_segments((head + body)[: self.height], options)
+
+    def _head(self, width: int, *, plain: bool) -> Iterator[RenderableType]:
+        view, newest = self.view, newest_round(self.view)
+        yield self._headline()
+        waits = waits_for(view)
+        if view.finished is None:
+            yield one_line((waits, "dim"))
+        elif view.finished.reason:
+            yield one_line((f"{view.finished.reason}{''.join(_codes(view))}", "red"), wraps=True)
+        yield from (one_line((line, "yellow"), wraps=True) for line in self.missing if line != waits)
+        if view.started is not None and (attack := attack_text(view.started)):
+            yield _row("attack", (attack, "red"))
+        if newest is not None and newest.phase == "open" and view.finished is None:
+            yield self._progress(newest, width, plain=plain)
+        if view.started is not None and view.finished is None:
+            yield from _users(view, newest, width - LABEL_WIDTH, plain=plain, drawn=self.height >= LOW)
+        if speed := self._pace():
+            yield _row("total" if view.finished else "speed", speed)
+        scores = list(_scores(view, max(1, min(SPARK_WIDTH, width - 40)), plain=plain))
+        yield from scores if self.height >= LOW else scores[:1]
+
+    def _headline(self) -> RenderableType:
+        view, status = self.view, self.view.status
+        took = seconds_between(view.started_at, view.last_at if view.finished else self.now) or 0
+        done = sum(round_.published_at is not None for round_ in view.rounds.values())
+        left = time_left(view, self.now).run
+        so_far = f", {done} of {number_of(view.rounds_planned, 'rounds')}{'' if view.finished else ' done'}"
+        return one_line(
+            (view.run, "bold"),
+            ": ",
+            (status, STATUS_STYLES.get(status, "bold cyan")),
+            so_far if view.started else "",
+            f", {clock(took)}",
+            "" if left is None else f", {about(left)} to go",
+        )
+
+    def _progress(self, round_: RoundView, width: int, *, plain: bool) -> RenderableType:
+        have, left = round_.counted, time_left(self.view, self.now).round
+        time = "" if left is None else f", {about(left)} to go"
+        size = max(8, min(BAR_WIDTH, width - LABEL_WIDTH - BAR_TEXT))
+        done, rest = bar(have, round_.quorum, size, plain=plain)
+        return _row(
+            f"round {round_.number}", (done, "green"), (rest, "dim"), f" {have} of {round_.quorum} updates{time}"
+        )
+
+    def _pace(self) -> str:
+        """Return the speed of the newest round with updates, or the totals of a finished run."""
+        view, things = self.view, f"{things_in(self.view)} trained"
+        with_updates = [round_ for round_ in view.rounds.values() if round_.submitted]
+        if not with_updates:
+            return ""
+        if view.finished is not None:
+            updates = number_of(sum(round_.submitted for round_ in with_updates), "updates")
+            rejected = sum(round_.rejections for round_ in view.rounds.values())
+            return (
+                f"{updates}, {f'{rejected} rejected, ' if rejected else ''}"
+                f"{sum(round_.trained_images for round_ in with_updates)} {things}"
+            )
+        round_ = with_updates[-1]
+        seconds = seconds_between(round_.planned_at, round_.ended_at or self.now) or 0
+        return f"{rate(round_.submitted, seconds, 'updates')}, {rate(round_.trained_images, seconds, things)}"
+
+
+def _codes(view: RunView) -> Iterator[str]:
+    return (
+        f" [{round_.rules.failed.code}]"
+        for round_ in view.rounds.values()
+        if round_.rules.failed and round_.rules.failed.code
+    )
+
+
+def _row(label: str, *parts: str | tuple[str, str]) -> RenderableType:
+    return one_line((f"{label:<{LABEL_WIDTH - 1}} ", "dim"), *parts)
+
+
+def users_by_state(view: RunView, round_: RoundView | None) -> dict[str, int]:
+    """Return the number of users in each state, in the order of ``STATES``.
+
+    Users with labels but without a task in ``round_`` count as labelled.
+    """
+    counts = {str(state): count for state, count in round_.counts.items()} if round_ else {}
+    counts["labelled"] = max(0, len(view.labelled) - (len(round_.tasks) if round_ else 0))
+    counts["waiting"] = view.users - len(view.labelled)
+    return {state: counts[state] for state in STATES if counts.get(state)}
+
+
+def _users(
+    view: RunView, round_: RoundView | None, width: int, *, plain: bool, drawn: bool
+) -> Iterator[RenderableType]:
+    counts = users_by_state(view, round_)
+    signs = {state: (STATES[state][2 if plain else 1], STATES[state][3]) for state in counts}
+    strip = [(signs[state][0] * size, signs[state][1]) for state, size in cells(counts, width).items()]
+    entries = ((f" {count} {STATES[state][0]}", signs[state]) for state, count in counts.items())
+    legend = packed(((1 + len(text), (sign, f"{text}  ")) for text, sign in entries), width, gap=2)
+    rows: list[list[str | tuple[str, str]]] = [[*strip]] if drawn else []
+    rows += [[part for entry in line for part in entry] for line in legend]
+    yield from (_row("" if at else "users", *row) for at, row in enumerate(rows))
+
+
+def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
+    """Yield charts of the accuracy on own and on held-out examples and of the loss, and the best round."""
+    metric, own = metric_of(kind_of(view)), view.own_accuracy
+    if own:
+        newest, values = max(own), list(own.values())
+        if newest and 0 in own:
+            curve = sparkline(values, max(1, width - len(f" after round {newest}")), plain=plain)
+            start, end = metric.text(own[0]), metric.text(own[newest])
+            gain = f" after round {newest}, {metric.change(own[newest] - own[0])}"
+            yield _row("own", f"{start} ", (curve, "green"), " ", (end, "bold"), gain)
+        else:
+            model = name_of(newest) if newest == 0 else f"the model of round {newest}"
+            yield _row("own", f"{metric.named(own[newest])} on own {things_in(view)} with {model}")
+    if view.base is None:
+        return
+    evaluated = sorted(
+        (round_.number, round_.evaluation.updated) for round_ in view.rounds.values() if round_.evaluation
+    )
+    scores = [view.base, *(score for _, score in evaluated)]
+    first, last = scores[0], scores[-1]
+    if len(scores) == 1:
+        yield _row("base", f"{metric.named(first.value)}, loss {first.loss:.3f}")
+        return
+    curve = sparkline([score.accuracy for score in scores], width, plain=plain)
+    gain = f", {metric.change(last.value - first.value)}"
+    start, end = metric.text(first.value), metric.text(last.value)
+    yield _row(
+        "held-out" if metric.is_percentage else metric.name, f"{start} ", (curve, "green"), " ", (end, "bold"), gain
+    )
+    curve = sparkline([score.loss for score in scores], width, plain=plain)
+    yield _row("loss", f"{first.loss:.3f} ", (curve, "magenta"), f" {last.loss:.3f}")
+    if better := view.best_before_newest:
+        note = choice_note(better.round, view.held_out_accuracy)
+        yield _row("best", f"{better.name}, {metric.text(better.score.value)} on held-out {things_in(view)}{note}")
+    if first.backdoor is not None and last.backdoor is not None:
+        yield _row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))
+
+
+def _rounds(view: RunView) -> Listing:
+    """Return a table of the newest finished rounds, with the base model on top if all of them fit.
+
+    ``BEST`` marks the best model.
+    """
+    base, best, metric, own = view.base, view.best, metric_of(kind_of(view)), view.own_accuracy
+    is_compared = any(round_.evaluation for round_ in view.rounds.values())
+    marked = best.round if best and is_compared else None
+    # Only the last two rounds can be unfinished: the next one may be requested while one is running.
+    ended = len(view.rounds) - sum(not round_.ended for round_ in islice(reversed(view.rounds.values()), 2))
+    if base is None or not ended:
+        return Listing(0, _no_lines)
+
+    def draw(height: int) -> RenderableType:
+        newest = islice((round_ for round_ in reversed(view.rounds.values()) if round_.ended), height - 1)
+        rows = [
+            _round_cells(round_, metric, own.get(round_.number), is_best=round_.number == marked) for round_ in newest
+        ][::-1]
+        if len(rows) < height - 1:
+            quality = f"{BEST if marked == 0 else ''}{metric.text(base.value)}"
+            cells = metric.cells(own.get(0), quality, base.mean_absolute_error)
+            rows.insert(0, ("base", *cells, f"{base.loss:.3f}", "", "", ""))
+        headings = ("round", *metric.headings(things_in(view)), "loss", "trained", "updates", "seconds")
+        return _table(columns([headings, *rows], ">>>>>>>"))
+
+    return Listing(2 + ended, draw, least=2)
+
+
+def _round_cells(round_: RoundView, metric: Metric, own: float | None, *, is_best: bool) -> tuple[str, ...]:
+    score = round_.evaluation.updated if round_.evaluation else None
+    quality = "failed" if round_.phase == "failed" else ""
+    if score:
+        quality = f"{BEST if is_best else ''}{metric.text(score.value)}"
+    return (
+        str(round_.number),
+        *metric.cells(own, quality, score.mean_absolute_error if score else None),
+        f"{score.loss:.3f}" if score else "",
+        str(round_.trained_images),
+        f"{round_.counted}/{round_.users}",
+        f"{round_.seconds:.1f}" if round_.seconds is not None else "",
+    )
+
+
+def _work(view: RunView) -> Listing:
+    """Return a table of the clients that are working on tasks, with their progress."""
+    active = sorted(_active_progress(view), key=lambda progress: progress.client)
+
+    def draw(height: int) -> RenderableType:
+        rows = [
+            (
+                *(
+                    progress.client,
+                    marked_user(view, progress.user),
+                    WORK[progress.phase],
+                    str(progress.images_seen),
+                    str(progress.trained_images),
+                ),
+                f"{progress.loss:.3f}" if progress.loss is not None else "",
+            )
+            for progress in active[: height - 1]
+        ]
+        heading = f"{number_of(len(active), 'clients')} working"
+        return _table(columns([(heading, "user", "", "seen", "trained", "loss"), *rows], "<<<>>>"))
+
+    return Listing(1 + len(active) if active else 0, draw, least=2)
+
+
+def _active_progress(view: RunView) -> Iterator[Progress]:
+    for client in () if view.finished else view.clients.values():
+        if (progress := client.progress) is not None and (round_ := view.rounds.get(progress.round)) is not None:
+            task = round_.tasks.get(progress.user)
+            if round_.rules.open and task is not None and task.state == "working" and task.client == client.client:
+                yield progress
+
+
+def _latest(lines: Sequence[str]) -> Listing:
+    return Listing(len(lines), lambda height: Group(*(one_line((line, "dim")) for line in lines[-height:])))
+
+
+def _table(lines: Sequence[str]) -> RenderableType:
+    heading, *rows = lines
+    return Group(one_line((heading, "dim")), *map(one_line, rows))
+
+
+def _no_lines(_: int) -> RenderableType:
+    return Group()

@@ -1,0 +1,142 @@
+"""Serve the dashboard for the folder of a sweep, in a separate process and for this machine only."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import multiprocessing
+import os
+import re
+import shlex
+import signal
+import warnings
+from collections.abc import Iterator
+from html import escape
+from pathlib import Path
+from typing import Any
+
+from starlette.applications import Starlette
+from starlette.middleware import Middleware
+from starlette.middleware.trustedhost import TrustedHostMiddleware
+from starlette.requests import Request
+from starlette.responses import FileResponse, HTMLResponse, PlainTextResponse, Response
+from starlette.routing import Route
+
+from fedbus.agents.runtime.web import Listener, listening, serving
+from fedbus.agents.tools.analysis.report.write import VIEWER
+from fedbus.agents.tools.experiments.one_run import end_with
+from fedbus.agents.tools.experiments.sides import RUNS
+from fedbus.agents.tools.experiments.state_file import STATE
+from fedbus.agents.tools.simulation.workers import START_METHOD
+from fedbus.agents.tools.system.chromium import PageMissingError
+
+HOST = "127.0.0.1"
+"""Only programs on this machine reach the server, because it asks for no token."""
+HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "X-Frame-Options": "DENY"}
+END_S = 5.0
+"""Seconds until a server that does not end is killed."""
+END_ANSWER_S = 60.0
+"""Longest time in seconds that a request for changes waits for its answer. Firefox gives up after 300."""
+_RECORDING = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*\.jsonl\.gz")
+_POLICY = "default-src 'none';"
+"""Beginning of the viewer's Content-Security-Policy, which allows no connections at all."""
+
+
+def page_of(folder: Path) -> str:
+    """Return the dashboard as HTML, for the sweep in this folder.
+
+    Raises:
+        PageMissingError: the dashboard has not been built.
+    """
+    if not VIEWER.is_file():
+        raise PageMissingError("the dashboard is not built", hint="build it with: make setup")
+    # The file works without a server otherwise, so it may not connect to any.
+    page = VIEWER.read_text(encoding="utf-8").replace(_POLICY, f"{_POLICY} connect-src 'self';", 1)
+    # The page shows commands with the folder.
+    mark = f'<meta name="fedbus-sweep" content="{escape(shlex.quote(str(folder)))}" />'
+    return page.replace("<title>", f"{mark}\n    <title>", 1)
+
+
+def application(folder: Path, page: str, ending: asyncio.Event) -> Starlette:
+    """Return an application with the dashboard, the state of the sweep and its recordings.
+
+    Args:
+        page: the result of ``page_of``.
+        ending: set when the server is about to end. Open pages then get the last state. They cannot rely on asking for
+            it in time, because browsers slow down the timers of hidden pages to one call a minute.
+    """
+
+    def dashboard(_: Request) -> Response:
+        return HTMLResponse(page, headers=HEADERS)
+
+    def state(_: Request) -> Response:
+        return _file(folder / STATE)
+
+    async def end(_: Request) -> Response:
+        try:
+            await asyncio.wait_for(ending.wait(), END_ANSWER_S)
+        except TimeoutError:
+            return Response(status_code=204, headers=HEADERS)
+        return _file(folder / STATE)
+
+    def recording(request: Request) -> Response:
+        name = request.path_params["name"]
+        return _file(folder / RUNS / name) if _RECORDING.fullmatch(name) else _missing()
+
+    routes = [
+        Route("/", dashboard),
+        Route(f"/{STATE}", state),
+        Route("/end", end),
+        Route(f"/{RUNS}/{{name}}", recording),
+    ]
+    # Otherwise, a foreign page could read the results through a name that resolves to this machine.
+    hosts = Middleware(TrustedHostMiddleware, allowed_hosts=[HOST, "localhost"], www_redirect=False)
+    return Starlette(routes=routes, middleware=[hosts])
+
+
+@contextlib.contextmanager
+def dashboard_of(folder: Path) -> Iterator[str]:
+    """Serve the dashboard within the block, and yield its URL. At the end, open pages get the last state.
+
+    Raises:
+        PageMissingError: the dashboard has not been built.
+    """
+    page = page_of(folder)
+    context: Any = multiprocessing.get_context(START_METHOD)
+    with listening(HOST, 0, hint="close another program") as listener:
+        process = context.Process(target=_serve, args=(folder, page, listener, os.getpid()), daemon=True)
+        with warnings.catch_warnings():
+            # Python warns of any thread. The server needs none of them.
+            warnings.simplefilter("ignore", DeprecationWarning)
+            process.start()
+        url = listener.url
+    try:
+        yield url
+    finally:
+        process.terminate()
+        process.join(END_S)
+        if process.is_alive():
+            process.kill()
+            process.join()
+
+
+def _serve(folder: Path, page: str, listener: Listener, parent: int) -> None:
+    # Ctrl-C reaches all processes of the terminal. The parent ends this one itself.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    end_with(parent)
+    asyncio.run(_serve_until_terminated(folder, page, listener))
+
+
+async def _serve_until_terminated(folder: Path, page: str, listener: Listener) -> None:
+    ending, terminated = asyncio.Event(), asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
+    async with serving(application(folder, page, ending), listener, stop=ending):
+        await terminated.wait()
+
+
+def _file(path: Path) -> Response:
+    return FileResponse(path, headers=HEADERS) if path.is_file() else _missing()
+
+
+def _missing() -> Response:
+    return PlainTextResponse("not found\n", 404, headers=HEADERS)

@@ -1,0 +1,160 @@
+"""Combine the settings of a sweep: every value of a dimension with every value of the others."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names
+
+Settings = Mapping[str, Any]
+"""Settings as in a run file, with tables in tables."""
+
+_VALUE = re.compile(r"true|false|null|[-+]?[0-9.]+(e[-+]?[0-9]+)?|\[.*\]", re.IGNORECASE)
+"""Labels that say nothing without the name of their setting."""
+
+
+class Choice(NamedTuple):
+    """One value of a dimension: its label in tables, and the settings that it stands for.
+
+    ``value`` is that of a single setting, or the label.
+    """
+
+    label: str
+    settings: Settings
+    value: Any
+
+
+class Dimension(NamedTuple):
+    """Settings that a sweep varies, such as ``training.proximal`` with three values."""
+
+    name: str
+    choices: tuple[Choice, ...]
+
+    @property
+    def kind(self) -> type:
+        """The type of all values: ``bool``, ``int`` or ``float``, or else ``str`` for their labels."""
+        kinds = {type(choice.value) for choice in self.choices}
+        if kinds in ({bool}, {int}):
+            return kinds.pop()
+        return float if kinds <= {int, float, type(None)} and kinds != {type(None)} else str
+
+    def value_of(self, label: str) -> bool | int | float | str | None:
+        """Return the value with this label, which has the type ``kind`` or is None."""
+        value = next(choice.value for choice in self.choices if choice.label == label)
+        if self.kind is str:
+            return label
+        return None if value is None else self.kind(value)
+
+
+def dimensions_of(grid: Settings) -> list[Dimension]:
+    """Return the dimensions of the table ``[grid]``.
+
+    The name of a setting is dotted, or given by tables in the grid. A list of tables that all have a ``name`` is a
+    dimension whose values stand for several settings each.
+
+    Raises:
+        RunFileError: a value is not a list, is empty, or has the same entry twice.
+    """
+    return [_dimension(name, values) for name, values in flat(grid)]
+
+
+def named_choices(name: str, entries: Sequence[Settings]) -> Dimension:
+    """Return a dimension whose values have a ``name`` and several settings.
+
+    Raises:
+        RunFileError: an entry has no name, or two entries have the same.
+    """
+    choices = []
+    for number, entry in enumerate(entries, 1):
+        if not isinstance(entry, Mapping):
+            raise RunFileError(f"entry {number} of {name} is not a table of settings")
+        settings = dict(entry)
+        label = settings.pop("name", None)
+        if not isinstance(label, str) or not label.strip():
+            raise RunFileError(f"entry {number} of {name} has no name", hint='write name = "…" in it')
+        choices.append(Choice(label, config_names(nested(settings)), label))
+    return Dimension(name, _distinct(name, choices))
+
+
+def combinations(dimensions: Sequence[Dimension]) -> Iterator[tuple[Choice, ...]]:
+    """Return all combinations of the dimensions' values. The last dimension changes fastest."""
+    return itertools.product(*(dimension.choices for dimension in dimensions))
+
+
+def nested(settings: Settings) -> dict[str, Any]:
+    """Return settings in which dotted names, such as ``training.proximal``, are tables in tables."""
+    result: dict[str, Any] = {}
+    for name, value in settings.items():
+        *tables, last = name.split(".")
+        inner: Any = nested(value) if isinstance(value, Mapping) else value
+        for table in reversed([*tables, last]):
+            inner = {table: inner}
+        result = tables_merged(result, inner)
+    return result
+
+
+def merged(settings: Settings, changes: Settings) -> dict[str, Any]:
+    """Return the settings with these changes. Tables are merged, and other values are replaced.
+
+    A change of the strategy drops the settings of the earlier one. Settings without a strategy are for any.
+    """
+    result = dict(settings)
+    if "strategy" in settings and changes.get("strategy", settings["strategy"]) != settings["strategy"]:
+        result.pop("strategy_settings", None)
+    return tables_merged(result, changes)
+
+
+def tables_merged(first: Settings, second: Settings) -> dict[str, Any]:
+    """Return both tables as one. Of two values with the same name, the second one counts."""
+    result = dict(first)
+    for name, value in second.items():
+        before = result.get(name)
+        if isinstance(value, Mapping) and isinstance(before, Mapping):
+            value = tables_merged(before, value)
+        result[name] = value
+    return result
+
+
+def flat(settings: Settings, table: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the dotted name and the value of each setting, the inverse of ``nested``."""
+    for name, value in settings.items():
+        path = f"{table}{name}"
+        if isinstance(value, Mapping):
+            yield from flat(value, f"{path}.")
+        else:
+            yield path, value
+
+
+def label_of(value: object) -> str:
+    """Return the text that stands for a setting's value in tables."""
+    if isinstance(value, str):
+        return value
+    if isinstance(value, Mapping):
+        return ", ".join(f"{name} {label_of(inner)}" for name, inner in value.items())
+    return json.dumps(value, default=str, ensure_ascii=False)
+
+
+def in_words(dimension: str, label: str) -> str:
+    """Return a value's label for texts that do not name its dimension, such as "fraction 0.5" or "FedAvg"."""
+    return f"{dimension.rpartition('.')[2]} {label}" if _VALUE.fullmatch(label) else label
+
+
+def _dimension(name: str, values: Any) -> Dimension:
+    if not isinstance(values, list | tuple) or not values:
+        raise RunFileError(f"{name} in the grid is not a list of values", hint=f"write {name} = [VALUE, VALUE]")
+    if all(isinstance(value, Mapping) and "name" in value for value in values):
+        return named_choices(name, values)
+    choices = [Choice(label_of(value), config_names(nested({name: value})), value) for value in values]
+    return Dimension(name, _distinct(name, choices))
+
+
+def _distinct(name: str, choices: Sequence[Choice]) -> tuple[Choice, ...]:
+    labels = [choice.label for choice in choices]
+    repeated = [label for label in labels if labels.count(label) > 1]
+    if repeated:
+        raise RunFileError(f"{name} has {repeated[0]} more than once", hint="leave one of them out")
+    return tuple(choices)

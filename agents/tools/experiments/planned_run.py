@@ -1,0 +1,152 @@
+"""One run of an experiment: its settings, its data, and the digest by which its recording is found again."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.core.rounds.settings import check_settings
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.run_control.data_models import check_model
+from fedbus.agents.runtime.run_control.run_file import RunFileError, run_of
+from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.tools.experiments.strategy_code import code_of
+from fedbus.agents.tools.simulation.devices_by_name import with_files
+from fedbus.bus.process.files import sha256_of
+from fedbus.data.dataset import MANIFEST_NAME
+
+DEVICES = "devices"
+"""The only setting of an experiment that a run file does not have: ``fedbus simulate --devices``."""
+STARTS_AT = datetime(2026, 1, 1, tzinfo=UTC)
+"""Virtual time at which runs with devices start. If it changed, other devices would be available."""
+
+RESULTS = 1
+"""Increase this number with a change to fedbus after which the same settings give other results, such as a corrected
+attack or training step. Experiments then simulate all runs again. They notice changes of strategies by themselves."""
+
+
+@dataclass(frozen=True)
+class PlannedRun:
+    """A run to simulate.
+
+    Attributes:
+        label: names the settings that differ from those of other runs. It can be empty.
+        devices: name or file of the users' devices, or an empty string.
+        digest: SHA-256 of everything that decides the result. Runs with the same digest have the same result.
+    """
+
+    label: str
+    config: RunConfig
+    sources: RunSources
+    devices: str
+    digest: str
+
+    @property
+    def name(self) -> str:
+        """The run's name in messages."""
+        return ", ".join(filter(None, (self.label, f"seed {self.config.seed}")))
+
+
+def plan_run(content: Mapping[str, Any], folder: Path, label: str = "") -> PlannedRun:
+    """Return the run with these settings, after a check that they are valid.
+
+    Args:
+        content: settings as in a run file, and ``devices``.
+        folder: start of relative paths.
+
+    Raises:
+        RunFileError: a setting is unknown or invalid, or the data are not files.
+        FedbusError: the artifacts or the data are missing, do not fit each other or the settings, or two settings
+            contradict each other.
+    """
+    settings = dict(content)
+    devices = settings.pop(DEVICES, "")
+    if not isinstance(devices, str):
+        raise RunFileError(f"{DEVICES} is a name or a file, not {devices!r}")
+    devices = with_files(devices, lambda name: str(folder / name) if name and (folder / name).is_file() else name)
+    file = run_of(settings, folder)
+    if not isinstance(file.sources, RunSources):
+        raise RunFileError("an experiment needs files with data and model", hint="replace [objects] by [sources]")
+    return checked_run(label, file.config, file.sources, devices)
+
+
+def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str) -> PlannedRun:
+    """Return the run with this config and these sources. Raise FedbusError if they do not fit each other."""
+    check_settings(config)
+    digest = _digest(config, sources, devices)
+    check_model(config, sources)
+    return PlannedRun(label, config, sources, devices, digest)
+
+
+def with_seed(run: PlannedRun, seed: int) -> PlannedRun:
+    """Return the same run with another valid seed."""
+    config = run.config.model_copy(update={"seed": seed})
+    return replace(run, config=config, digest=_digest(config, run.sources, run.devices))
+
+
+def same_evaluation(first: PlannedRun, second: PlannedRun) -> bool:
+    """Return whether two runs are evaluated on the same dataset."""
+    return _digest_of_manifest(first.sources.evaluated_on) == _digest_of_manifest(second.sources.evaluated_on)
+
+
+def _digest(config: RunConfig, sources: RunSources, devices: str) -> str:
+    strategy = create_strategy(config.strategy, config.strategy_settings)
+    parts: dict[str, object] = {
+        "config": config.model_dump(mode="json"),
+        "artifacts": _digest_of_manifest(sources.artifacts),
+        "data": _digest_of_manifest(sources.users),
+        "held_out": _digest_of_manifest(sources.evaluated_on),
+        "partition": sources.partition,
+        "devices": with_files(devices, lambda name: sha256_of(Path(name)) if name and Path(name).is_file() else name),
+        "strategy": code_of(type(strategy)),
+        # The defaults are part of the result, and the configuration has only the settings that were given.
+        "strategy_settings": strategy.model_dump(),
+    }
+    if RESULTS:
+        parts["results"] = RESULTS
+    if labels := _labels_of(config):
+        parts["labels"] = labels
+    # A user's own strategy can have defaults that JSON lacks.
+    return hashlib.sha256(json.dumps(parts, sort_keys=True, default=str).encode()).hexdigest()
+
+
+def _labels_of(config: RunConfig) -> object:
+    """Return what decides the labels, besides the data and the run's settings: a file or parameters on this machine."""
+    match config.labelling.provider:
+        case "recorded" if (file := LabellerSettings().labels_file) and file.is_file():
+            changed = file.stat()
+            return _digest_of_file(file, changed.st_mtime_ns, changed.st_size)
+        case "openai":
+            return LabellerSettings().request
+        case "model":
+            folder = Path(config.labelling.model)
+            changes = {path: path.stat() for path in sorted(folder.glob("*")) if path.is_file()}
+            files = {path.name: _digest_of_file(path, at.st_mtime_ns, at.st_size) for path, at in changes.items()}
+            return {"files": files, "min_probability": LabellerSettings().min_probability}
+    return None
+
+
+def _digest_of_manifest(folder: Path) -> str:
+    """Return the digest of a dataset or of artifacts. Their manifests have the digests of all other files."""
+    path = folder / MANIFEST_NAME
+    if not path.is_file():
+        raise RunFileError(
+            f"{folder} has no {MANIFEST_NAME}" if folder.exists() else f"{folder} does not exist",
+            hint="fedbus data prepare writes datasets, and fedbus artifacts build writes models",
+        )
+    changed = path.stat()
+    return _digest_of_file(path, changed.st_mtime_ns, changed.st_size)
+
+
+@functools.lru_cache(maxsize=256)
+def _digest_of_file(path: Path, changed_ns: int, size: int) -> str:
+    """Return the SHA-256 of a file. It is computed again if time or size have changed."""
+    return sha256_of(path)

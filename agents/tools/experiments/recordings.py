@@ -1,0 +1,109 @@
+"""The folder with the recordings of an experiment's runs. Each is found by the digest of its run."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import re
+from pathlib import Path
+
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.scores import RunScores, read_scores
+from fedbus.agents.tools.experiments.user_accuracies import users_file
+from fedbus.bus.errors import MalformedRecordingError
+
+ENDING = ".jsonl.gz"
+CLAIMS = ".claims"
+DIGITS = 12
+"""Hexadecimal digits of the digest in a file's name. 10,000 runs share none of 48 bits by chance."""
+MAX_NAME = 64
+"""Characters of a run's name, which is also the name of its file."""
+
+
+class RunRecordings:
+    """The recordings in one folder.
+
+    Their names begin with the labels that the run had when it was simulated. Only the digest at their end counts, so a
+    run is found again under other labels.
+
+    Args:
+        folder: gets the new recordings.
+        others: folders with recordings of earlier experiments, which are found too.
+    """
+
+    def __init__(self, folder: Path, *others: Path) -> None:
+        self.folder = folder
+        self._known = {
+            path.name.removesuffix(ENDING)[-DIGITS:]: path for place in (*others, folder) for path in _by_age(place)
+        }
+
+    def find(self, run: PlannedRun) -> Path | None:
+        """Return the recording of this run, or None."""
+        path = self._known.get(run.digest[:DIGITS], self.path_of(run))
+        # Earlier versions did not measure the users.
+        is_complete = not run.config.held_back or users_file(path).is_file()
+        return path if is_complete and path.is_file() else None
+
+    def scores(self, run: PlannedRun) -> RunScores | None:
+        """Return the scores of this run, or None if it has no recording or a damaged one."""
+        path = self.find(run)
+        try:
+            return None if path is None else read_scores(path)
+        except MalformedRecordingError:
+            return None
+
+    def path_of(self, run: PlannedRun) -> Path:
+        """Return the file for a new recording of this run."""
+        return self.folder / f"{run_name(run)}{ENDING}"
+
+    def add(self, run: PlannedRun) -> None:
+        """Use the newest recording of this run from now on, which this process or another one has written."""
+        if paths := _by_age(self.folder, run.digest[:DIGITS]):
+            self._known[run.digest[:DIGITS]] = paths[-1]
+
+
+class Claims:
+    """Locks with which experiments in the same folder share their runs. Use it as a context manager.
+
+    Each run has one byte of an empty file. The system releases the locks of a process when it ends, however it ends.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self._file = (folder / CLAIMS).open("ab")
+
+    def __enter__(self) -> Claims:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._file.close()
+
+    def take(self, run: PlannedRun) -> bool:
+        """Claim a run, unless another process has it. On a file system without locks, each process gets each run."""
+        return self._lock(run, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+    def release(self, run: PlannedRun) -> None:
+        """Let other processes claim a run."""
+        self._lock(run, fcntl.LOCK_UN)
+
+    def _lock(self, run: PlannedRun, operation: int) -> bool:
+        try:
+            fcntl.lockf(self._file, operation, 1, int(run.digest[:DIGITS], 16))
+        except OSError as error:
+            return error.errno not in (errno.EACCES, errno.EAGAIN)
+        return True
+
+
+def _by_age(folder: Path, digest: str = "") -> list[Path]:
+    """Return the recordings in a folder, the newest last.
+
+    If the label of a run has changed, it can have an earlier, damaged recording beside the new one.
+    """
+    paths = [path for path in folder.glob(f"*{digest}{ENDING}") if path.is_file()]
+    return sorted(paths, key=lambda path: (path.stat().st_mtime_ns, path))
+
+
+def run_name(run: PlannedRun) -> str:
+    """Return a valid name for the run, which ends in its digest."""
+    text = re.sub(r"[^a-z0-9]+", "-", run.name.lower()).strip("-")
+    return f"{text[: MAX_NAME - DIGITS - 1].rstrip('-') or 'run'}-{run.digest[:DIGITS]}"

@@ -1,0 +1,130 @@
+"""Read the scores of a finished run from its recording."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from pydantic_core import from_json
+
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.views.best import best_round, rounds_in
+from fedbus.agents.core.views.metric import Metric, metric_of
+from fedbus.agents.tools.experiments.user_accuracies import mean_of_users
+from fedbus.bus.errors import FedbusError, MalformedRecordingError
+from fedbus.bus.recording.formats import upgrade_event
+from fedbus.bus.recording.header import parse_header
+from fedbus.bus.recording.lines import malformed, numbered_lines
+from fedbus.bus.schemas.envelope import event_of
+
+_READ = tuple(f'"fedbus.{event.TYPE}"'.encode() for event in (RunStarted, ModelEvaluated, RunFinished))
+"""Types of the events that are needed, as they are in a line. Other lines are not parsed, which saves time."""
+LATE_ROUNDS = 10
+"""Number of last rounds whose mean accuracy is ``late``, as papers report it for runs that swing between rounds."""
+HEAD = 2_000
+"""Bytes at the beginning of a line that contain the event's type."""
+
+
+@dataclass(frozen=True)
+class RunScores:
+    """The scores of a finished run, on the held-out examples unless stated otherwise.
+
+    Attributes:
+        seed: the run's random seed.
+        kind: the task type.
+        rounds: the number of rounds that have a model.
+        final, loss: accuracy or R², and loss, of the last round's model.
+        best: the accuracy or R² of the best round, on held-out examples that were not used to choose it if there are
+            enough. The base model counts as round 0.
+        model: SHA-256 of the last round's model.
+        dataset: SHA-256 of the run's dataset. It is the same in runs whose users have the same examples.
+        held_out: the number of held-out examples.
+        late: the mean accuracy or R² of the last ``LATE_ROUNDS`` rounds, or of all if there are fewer.
+        users: the mean accuracy of the users on their held-back examples, if it was measured. Each user counts with the
+            personal model, if the run trained one.
+        size: the numbers of users, of examples of each, and of planned rounds.
+        best_is_independent: whether ``best`` was measured on examples that were not used to choose the round.
+        has_personal: whether the run trained personal models. The other scores are those of the shared model.
+    """
+
+    seed: int
+    kind: str
+    rounds: int
+    final: float
+    best: float
+    loss: float
+    model: str
+    dataset: str
+    held_out: int
+    late: float
+    users: float | None = None
+    has_personal: bool = False
+    size: tuple[int, int, int] = (0, 0, 0)
+    best_is_independent: bool = True
+
+    @property
+    def metric(self) -> Metric:
+        """Accuracy, or R² if the model estimates a quantity."""
+        return metric_of(self.kind)
+
+
+def size_of(config: RunConfig) -> tuple[int, int, int]:
+    """Return the numbers of users, of examples of each, and of rounds."""
+    return config.users, config.images_per_user, config.rounds
+
+
+def read_scores(path: Path) -> RunScores:
+    """Return the scores in a recording.
+
+    Raises:
+        MalformedRecordingError: the file is damaged, or its run has not finished.
+        OSError: the file cannot be read.
+    """
+    started: RunStarted | None = None
+    finished: RunFinished | None = None
+    evaluated: list[ModelEvaluated] = []
+    header = None
+    for number, line in numbered_lines(path):
+        try:
+            if header is None:
+                header = parse_header(from_json(line))
+            elif any(name in line[:HEAD] for name in _READ):
+                data = event_of(upgrade_event(from_json(line)["event"], header.version)).data
+                if isinstance(data, ModelEvaluated):
+                    evaluated.append(data)
+                elif isinstance(data, RunStarted):
+                    started = data
+                elif isinstance(data, RunFinished):
+                    finished = data
+        except (ValueError, KeyError, TypeError, FedbusError) as error:
+            raise malformed(path, number, str(error)) from None
+    if started is None or finished is None or not evaluated:
+        raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint="simulate the run again")
+    return replace(scores_of(started, finished, evaluated), users=mean_of_users(path))
+
+
+def scores_of(started: RunStarted, finished: RunFinished, evaluated: Sequence[ModelEvaluated]) -> RunScores:
+    """Return the scores of a run from its events. It has at least one evaluation."""
+    newest = sorted(evaluated, key=lambda data: data.round, reverse=True)
+    last = newest[0]
+    trained = [data for data in newest if data.round > 0] or newest
+    best = best_round([rounds_in(last)[0], *(rounds_in(data)[1] for data in evaluated)])
+    assert best is not None
+    return RunScores(
+        seed=started.config.seed,
+        kind=started.config.kind,
+        rounds=finished.rounds,
+        final=last.updated.value,
+        best=best.reported.value,
+        loss=last.updated.loss,
+        model=last.model,
+        dataset=started.dataset.sha256,
+        held_out=last.images,
+        late=statistics.fmean(data.updated.value for data in trained[:LATE_ROUNDS]),
+        has_personal=started.config.training.has_personal_models,
+        size=size_of(started.config),
+        best_is_independent=best.halves is not None,
+    )

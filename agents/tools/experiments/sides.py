@@ -1,0 +1,169 @@
+"""Find out what the two sides of a comparison are: settings to simulate, or runs that have finished."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from pathlib import Path
+
+from fedbus.agents.core.strategies.registry import built_in
+from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
+from fedbus.agents.tools.experiments.changes import changes_of
+from fedbus.agents.tools.experiments.finished_sides import seeds_to_compare
+from fedbus.agents.tools.experiments.grid import Settings, label_of, merged, nested
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.scores import RunScores, read_scores
+from fedbus.agents.tools.experiments.state_file import read_state
+from fedbus.agents.tools.experiments.sweep_file import plan_runs, settings_in
+from fedbus.bus.recording.files import is_recording_name
+
+RUNS = "runs"
+"""Folder with the recordings, in that of a sweep or a comparison."""
+EXPERIMENTS = Path("runs")
+"""Default folder for the results of commands."""
+FORMS = (
+    'name a strategy (fedavgm), changes ("proximal=0.1 epochs=2"), a run file, an entry of a sweep (FILE.toml:NAME) '
+    "or of its folder (DIR:NAME)"
+)
+
+
+@dataclass(frozen=True)
+class Side:
+    """One side of a comparison.
+
+    Attributes:
+        name: how messages call it.
+        runs: the runs to simulate, one for each seed.
+        finished: the scores of runs that have finished, by seed.
+        earlier: a folder that may have recordings of these runs.
+    """
+
+    name: str
+    runs: tuple[PlannedRun, ...] = ()
+    finished: Mapping[int, RunScores] = field(default_factory=dict)
+    earlier: Path | None = None
+
+
+def both_sides(
+    methods: tuple[str | Settings, str | Settings],
+    seeds: Sequence[int] | None,
+    *,
+    folder: Path,
+    options: Settings,
+    models: DataModels | None = None,
+) -> tuple[Side, Side]:
+    """Return the sides of a comparison.
+
+    Args:
+        methods: the two texts on the command line, or changes to the settings.
+        seeds: the seeds to simulate. Default: those of a side that has finished, or else 0 to 9.
+        folder: start of relative paths in ``options``.
+        options: settings of both sides, which replace those in files.
+        models: chooses models for data without one. Give it to hear of its choices.
+
+    Raises:
+        RunFileError: a text describes no side, a setting is unknown or invalid, or seeds or options have no effect.
+        FedbusError: data or model are missing, or two settings contradict each other.
+    """
+    a, b = (_finished_side(method) if isinstance(method, str) else None for method in methods)
+    seeds = seeds_to_compare((a.finished if a else None, b.finished if b else None), seeds, options)
+    # A run file can be in another folder.
+    options = _with_absolute_paths(options, folder)
+    planner = _Planner(seeds, folder, options, models or DataModels())
+    return a or planner.side(methods[0]), b or planner.side(methods[1])
+
+
+def _with_absolute_paths(settings: Settings, folder: Path) -> Settings:
+    sources = settings.get("sources", {})
+    if not isinstance(sources, Mapping):
+        return settings
+    paths = {
+        name: (folder / value).absolute()
+        for name, value in sources.items()
+        if name in ("artifacts", "data", "held_out") and isinstance(value, str | Path)
+    }
+    return {**settings, "sources": {**sources, **paths}} if paths else settings
+
+
+def _finished_side(text: str) -> Side | None:
+    if not text.strip():
+        raise RunFileError("a method is empty", hint=FORMS)
+    path_text, _, entry = text.partition(":")
+    path = Path(path_text)
+    if path_text and path.is_dir():
+        return _finished(path, entry)
+    return _recorded(path) if is_recording_name(path) and path.is_file() else None
+
+
+@dataclass(frozen=True)
+class _Planner:
+    """Plans the runs of the sides that have not finished. ``both_sides`` explains its attributes."""
+
+    seeds: Sequence[int]
+    folder: Path
+    options: Settings
+    models: DataModels
+
+    def side(self, method: str | Settings) -> Side:
+        """Return the side that this text or these changes describe."""
+        if not isinstance(method, str):
+            return self._changed(label_of(method), method)
+        path_text, _, entry = method.partition(":")
+        # Names of files and entries can have an equals sign too, such as "paper.toml:mu=0.1".
+        if path_text.endswith(".toml") and ("=" not in path_text or Path(path_text).is_file()):
+            return self._in_file(Path(path_text), entry)
+        if "=" in method:
+            return self._changed(method, changes_of(method))
+        if method in built_in() or ":" in method:
+            return self._changed(method, {"strategy": method})
+        if is_recording_name(Path(method)):
+            raise RunFileError(f"the recording {method} does not exist")
+        near = get_close_matches(method, built_in(), n=1)
+        suggestion = f"did you mean {near[0]}? Otherwise, " if near else ""
+        raise RunFileError(f"{method!r} is not a strategy, a change or a file", hint=f"{suggestion}{FORMS}")
+
+    def _changed(self, name: str, changes: Settings) -> Side:
+        if "seed" in changes:
+            raise RunFileError("a method has no seed, because both run with the same ones", hint="leave seed out")
+        settings = merged(self.options, config_names(nested(changes)))
+        return Side(name, plan_runs(settings, self.seeds, self.folder, name, self.models))
+
+    def _in_file(self, path: Path, entry: str) -> Side:
+        """Return the side in a run file, or the one with this name in a sweep file."""
+        # The seeds are those of the comparison.
+        entries = settings_in(read_toml(path))
+        found = entries[_named([each.name for each in entries], entry, path)]
+        name = f"{path.stem}: {found.name}" if entry else path.stem
+        runs = plan_runs(merged(found.settings, self.options), self.seeds, path.parent, name, self.models)
+        return Side(name, runs, earlier=EXPERIMENTS / path.stem / RUNS)
+
+
+def _finished(folder: Path, entry: str) -> Side:
+    """Return the finished runs with this name in the folder of a sweep."""
+    state = read_state(folder)
+    found = state.entries[_named([each.name for each in state.entries], entry, folder)]
+    scores = {run.seed: read_scores(folder / run.recording) for run in found.runs if run.recording}
+    if not scores:
+        raise RunFileError(f"{found.name or folder} has no finished run yet", hint="wait for the sweep")
+    return Side(f"{folder.name}: {found.name}" if found.name else folder.name, finished=scores)
+
+
+def _recorded(path: Path) -> Side:
+    scores = read_scores(path)
+    return Side(path.name, finished={scores.seed: scores})
+
+
+def _named(names: Sequence[str], wanted: str, path: Path) -> int:
+    """Return the position of the entry with this name. It can be left out if there is only one."""
+    if len(names) == 1 and not wanted:
+        return 0
+    found = [at for at, name in enumerate(names) if name == wanted] or [
+        at for at, name in enumerate(names) if wanted and wanted in name.split(", ")
+    ]
+    if len(found) == 1:
+        return found[0]
+    shown = "; ".join(names[:10]) + ("; …" if len(names) > 10 else "")
+    problem = "has several entries" if not wanted else f"has {len(found) or 'no'} entries {wanted!r}"
+    raise RunFileError(f"{path} {problem}", hint=f"write {path}:NAME with one of: {shown}")

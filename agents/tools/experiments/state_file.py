@@ -1,0 +1,172 @@
+"""The state of a sweep in its folder: the dashboard shows it live, and comparisons find finished runs in it."""
+
+from __future__ import annotations
+
+import math
+import time
+from pathlib import Path
+from typing import Literal
+
+from pydantic import Field, ValidationError
+
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.progress import ExperimentProgress
+from fedbus.agents.tools.experiments.recordings import RunRecordings
+from fedbus.agents.tools.experiments.results import Measure, common_metric
+from fedbus.agents.tools.experiments.sweep_file import Sweep
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import Frozen
+
+STATE = "sweep.json"
+"""Name of the file in the folder of a sweep."""
+WRITE_S = 1.0
+"""Seconds between two states on disk. The dashboard asks for them as often."""
+
+
+class RunState(Frozen):
+    """One run of a sweep. The scores are known when it is done."""
+
+    seed: int
+    state: Literal["waiting", "running", "done", "failed"]
+    round: int = 0
+    score: float | None = Field(default=None, description="accuracy or R² of the latest model")
+    final: float | None = None
+    best: float | None = None
+    loss: float | None = None
+    late: float | None = None
+    users: float | None = Field(default=None, description="mean accuracy of the users, if it was measured")
+    recording: str = Field(default="", description="path of the recording, from the folder of the sweep")
+    problem: str = ""
+
+
+class EntryState(Frozen):
+    """The runs with the same settings, one for each seed."""
+
+    name: str
+    labels: tuple[str, ...]
+    rounds: int
+    runs: tuple[RunState, ...]
+
+
+class SweepState(Frozen):
+    """All runs of a sweep.
+
+    Attributes:
+        metric: name of the score, such as "accuracy".
+        measure: the score that decides which settings are the best.
+        remaining_s: estimated seconds until the end.
+    """
+
+    version: Literal[1] = 1
+    name: str
+    is_over: bool
+    remaining_s: float | None = None
+    metric: str
+    is_percentage: bool
+    measure: Measure = "final"
+    dimensions: tuple[str, ...]
+    rows: tuple[str, ...]
+    columns: tuple[str, ...]
+    entries: tuple[EntryState, ...]
+
+
+def state_of(
+    name: str,
+    sweep: Sweep,
+    progress: ExperimentProgress,
+    recordings: RunRecordings,
+    *,
+    is_over: bool,
+    remaining_s: float | None = None,
+    measure: Measure = "final",
+) -> SweepState:
+    """Return the state of a sweep."""
+    metric = common_metric(progress.scores.values())
+    return SweepState(
+        name=name,
+        is_over=is_over,
+        remaining_s=remaining_s,
+        metric=metric.name,
+        is_percentage=metric.is_percentage,
+        measure=measure,
+        dimensions=tuple(dimension.name for dimension in sweep.dimensions),
+        rows=sweep.rows,
+        columns=sweep.columns,
+        entries=tuple(
+            EntryState(
+                name=entry.name,
+                labels=entry.labels,
+                rounds=entry.runs[0].config.rounds,
+                runs=tuple(_run_state(run, progress, recordings) for run in entry.runs),
+            )
+            for entry in sweep.entries
+        ),
+    )
+
+
+class StateWriter:
+    """Writes the state of a sweep into its folder, at most once every ``WRITE_S`` seconds."""
+
+    def __init__(self, folder: Path, sweep: Sweep, recordings: RunRecordings, measure: Measure = "final") -> None:
+        self._folder, self._sweep, self._recordings, self._measure = folder, sweep, recordings, measure
+        self._began = time.monotonic()
+        self._written = -math.inf
+        folder.mkdir(parents=True, exist_ok=True)
+        check_output(folder / STATE, r'\{"version":')
+
+    def write(self, progress: ExperimentProgress, *, is_over: bool = False) -> None:
+        """Write the present state, unless the last one is recent. The end is always written."""
+        now = time.monotonic()
+        if now - self._written < WRITE_S and not is_over:
+            return
+        self._written = now
+        left = None if is_over else progress.remaining_s(now - self._began)
+        name = self._folder.resolve().name
+        state = state_of(
+            name, self._sweep, progress, self._recordings, is_over=is_over, remaining_s=left, measure=self._measure
+        )
+        write_atomically(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)
+
+
+def read_state(folder: Path) -> SweepState:
+    """Read the state of a sweep.
+
+    Raises:
+        RunFileError: the folder has no sweep, or one that this version cannot read.
+    """
+    try:
+        return SweepState.model_validate_json((folder / STATE).read_bytes())
+    except OSError as error:
+        raise RunFileError(
+            f"{folder} has no sweep: {STATE}: {error.strerror}", hint="name the folder that fedbus sweep has written"
+        ) from None
+    except ValidationError as error:
+        raise RunFileError(
+            f"{folder / STATE} cannot be read: {describe_error(error)}", hint="run the same sweep again"
+        ) from None
+
+
+def _run_state(run: PlannedRun, progress: ExperimentProgress, recordings: RunRecordings) -> RunState:
+    seed = run.config.seed
+    if scores := progress.scores.get(run.digest):
+        path = recordings.find(run)
+        return RunState(
+            seed=seed,
+            state="done",
+            round=scores.rounds,
+            score=scores.final,
+            final=scores.final,
+            best=scores.best,
+            loss=scores.loss,
+            late=scores.late,
+            users=scores.users,
+            recording="" if path is None else f"{recordings.folder.name}/{path.name}",
+        )
+    if problem := progress.problems.get(run.digest):
+        return RunState(seed=seed, state="failed", problem=problem)
+    if running := progress.running.get(run.digest):
+        return RunState(seed=seed, state="running", round=running.round, score=running.score)
+    return RunState(seed=seed, state="waiting")

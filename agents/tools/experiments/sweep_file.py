@@ -1,0 +1,244 @@
+"""Read sweep files: the settings of a run, and those that differ between its runs."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
+from fedbus.agents.tools.experiments.grid import (
+    Dimension,
+    Settings,
+    combinations,
+    dimensions_of,
+    in_words,
+    merged,
+    named_choices,
+    nested,
+    tables_merged,
+)
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
+from fedbus.bus.errors import FedbusError
+
+MAX_RUNS = 10_000
+"""Runs of a sweep. More are usually a mistake in the grid, and would take days."""
+MAX_SEED = 2**32
+"""Seeds are smaller, because events contain them as 32 bits."""
+RUNS = "run"
+"""Name of the dimension whose values are the entries of ``[[runs]]``."""
+OWN = ("grid", "runs", "seeds", "short", "rows", "columns")
+"""Keys of a sweep file that a run file does not have, besides ``devices``."""
+
+
+class NamedSettings(NamedTuple):
+    """The name, the labels and the settings of a sweep's entry. ``SweepEntry`` explains them."""
+
+    name: str
+    labels: tuple[str, ...]
+    settings: Settings
+
+
+@dataclass(frozen=True)
+class SweepEntry:
+    """One row of results: the runs that differ only in their seeds.
+
+    Attributes:
+        name: the labels in words, such as "FedProx, fraction 0.5". It can be empty.
+        labels: the label of each dimension's value.
+        settings: what a run file would have, without the seed.
+    """
+
+    name: str
+    labels: tuple[str, ...]
+    settings: Settings
+    runs: tuple[PlannedRun, ...]
+
+
+@dataclass(frozen=True)
+class Sweep:
+    """All runs of a sweep.
+
+    Attributes:
+        rows, columns: the dimensions that the rows and the columns of the table stand for. Without ``columns``, the
+            table has a column for each measure.
+    """
+
+    dimensions: tuple[Dimension, ...]
+    entries: tuple[SweepEntry, ...]
+    rows: tuple[str, ...]
+    columns: tuple[str, ...] = ()
+
+    @property
+    def runs(self) -> list[PlannedRun]:
+        """All runs, in the order of the table."""
+        return [run for entry in self.entries for run in entry.runs]
+
+    @property
+    def runs_by_seed(self) -> list[PlannedRun]:
+        """All runs, first those with the first seed. If the sweep is interrupted early, most settings have a result."""
+        return [run for runs in zip(*(entry.runs for entry in self.entries), strict=True) for run in runs]
+
+
+def read_sweep_file(path: Path, *, short: bool = False, models: DataModels | None = None) -> Sweep:
+    """Read a sweep file. Relative paths start at its folder. This raises the same errors as ``sweep_of``."""
+    return sweep_of(read_toml(path), path.parent, short=short, models=models)
+
+
+def sweep_of(content: Settings, folder: Path, *, short: bool = False, models: DataModels | None = None) -> Sweep:
+    """Return the runs that a sweep file describes.
+
+    Args:
+        content: the parsed file.
+        folder: start of relative paths.
+        short: whether the settings in ``[short]`` replace others.
+        models: chooses models for data without one. Give it to hear of its choices.
+
+    Raises:
+        RunFileError: a setting is unknown or invalid, or there are too many runs.
+        FedbusError: artifacts or data are missing, or two settings contradict each other.
+    """
+    models = models or DataModels()
+    dimensions, named, seeds = _planned(content, short=short)
+    entries = [
+        SweepEntry(each.name, each.labels, each.settings, plan_runs(each.settings, seeds, folder, each.name, models))
+        for each in named
+    ]
+    names = [dimension.name for dimension in dimensions]
+    columns = _names(content, "columns", names)
+    rows = [name for name in _names(content, "rows", names) if name not in columns]
+    return Sweep(
+        tuple(dimensions),
+        tuple(entries),
+        (*rows, *(name for name in names if name not in (*rows, *columns))),
+        columns,
+    )
+
+
+def settings_in(content: Settings) -> list[NamedSettings]:
+    """Return the settings of each entry of a sweep file, before a check of their values.
+
+    Raises:
+        RunFileError: the grid is invalid or too large.
+    """
+    return _planned({**content, "seeds": 1}, short=False)[1]
+
+
+def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[NamedSettings], tuple[int, ...]]:
+    """Return the dimensions of a sweep, the settings of its entries, and its seeds."""
+    changes = _table(content, "short") if short else {}
+    if short and not changes:
+        raise RunFileError("the sweep has no short form", hint="write its settings under [short]")
+    if useless := [name for name in OWN if name in changes and name not in ("grid", "seeds")]:
+        raise RunFileError(
+            f"[short] cannot replace {useless[0]}",
+            hint="write settings, seeds or lists under [short.grid]",
+        )
+    grid = tables_merged(nested(_table(content, "grid")), nested(_table(changes, "grid")))
+    dimensions = dimensions_of(grid)
+    if "runs" in content:
+        if any(dimension.name == RUNS for dimension in dimensions):
+            raise RunFileError(f"the grid has the dimension {RUNS}, as [[runs]] does", hint="rename that of the grid")
+        dimensions.insert(0, named_choices(RUNS, _list(content, "runs")))
+    base = config_names(nested({name: value for name, value in content.items() if name not in OWN}))
+    last = config_names(nested({name: value for name, value in changes.items() if name not in OWN}))
+    for dimension in dimensions:
+        if dimension.name in ("seed", "seeds"):
+            raise RunFileError("seeds do not belong in the grid", hint="write seeds = 5 above [grid]")
+        if set_seed := [choice.label for choice in dimension.choices if "seed" in choice.settings]:
+            raise RunFileError(
+                f"{set_seed[0]} sets a seed, and all entries have the same seeds", hint="write seeds = 5 at the top"
+            )
+        if _has(last, config_names(nested({dimension.name: {}}))):
+            raise RunFileError(
+                f"[short] sets {dimension.name}, which the grid varies", hint="write a list under [short.grid]"
+            )
+    seeds = seeds_of(changes.get("seeds", content.get("seeds", 1)), first=merged(base, last).get("seed", 0))
+    count = math.prod(len(dimension.choices) for dimension in dimensions) * len(seeds)
+    if count > MAX_RUNS:
+        raise RunFileError(f"the sweep has {count:,} runs, and the limit is {MAX_RUNS:,}", hint="use a smaller grid")
+    entries = []
+    for chosen in combinations(dimensions):
+        # One dimension can have the strategy, and another one its settings.
+        varied: Settings = {}
+        for choice in chosen:
+            varied = merged(varied, choice.settings)
+        labels = tuple(choice.label for choice in chosen)
+        name = ", ".join(
+            in_words(dimension.name, choice.label) for dimension, choice in zip(dimensions, chosen, strict=True)
+        )
+        entries.append(NamedSettings(name, labels, merged(merged(base, varied), last)))
+    return dimensions, entries, seeds
+
+
+def plan_runs(
+    settings: Settings, seeds: Sequence[int], folder: Path, label: str, models: DataModels
+) -> tuple[PlannedRun, ...]:
+    """Return a run for each seed. This raises the same errors as ``plan_run``, with the label in their message."""
+    try:
+        settings = models.complete(settings, folder)
+        first = plan_run({**settings, "seed": seeds[0]}, folder, label)
+        return (first, *(with_seed(first, seed) for seed in seeds[1:]))
+    except FedbusError as error:
+        if not label:
+            raise
+        raise RunFileError(f"{label}: {error.message}", hint=error.hint) from None
+
+
+def seeds_of(seeds: Any, first: Any) -> tuple[int, ...]:
+    """Return the seeds of an experiment. A number stands for so many seeds from ``first`` on.
+
+    Raises:
+        RunFileError: the list is empty, or a seed is impossible or occurs more than once.
+    """
+    if isinstance(seeds, int) and not isinstance(seeds, bool) and isinstance(first, int):
+        if seeds > MAX_RUNS:
+            raise RunFileError(f"{seeds:,} seeds are too many: the limit is {MAX_RUNS:,}", hint="write seeds = 5")
+        seeds = range(first, first + seeds)
+    elif not isinstance(seeds, list | tuple | range) or not all(type(seed) is int for seed in seeds):
+        raise RunFileError("seeds is a number of seeds, or a list of whole numbers", hint="write seeds = 5")
+    if not seeds:
+        raise RunFileError("an experiment needs at least one seed", hint="write seeds = 5")
+    if min(seeds) < 0 or max(seeds) >= MAX_SEED:
+        raise RunFileError(f"a seed is a whole number from 0 to {MAX_SEED - 1:,}")
+    if len(set(seeds)) < len(seeds):
+        raise RunFileError("seeds has a seed more than once", hint="leave one of them out")
+    return tuple(seeds)
+
+
+def _has(settings: Any, name: Settings) -> bool:
+    """Return whether the settings have this one, which is given as tables in tables with an empty table as value."""
+    return isinstance(settings, Mapping) and all(
+        key in settings and (not inner or _has(settings[key], inner)) for key, inner in name.items()
+    )
+
+
+def _names(content: Settings, key: str, dimensions: Sequence[str]) -> tuple[str, ...]:
+    names = content.get(key, ())
+    names = (names,) if isinstance(names, str) else names
+    if not isinstance(names, list | tuple):
+        raise RunFileError(f"{key} is the name of a dimension, or a list of them")
+    for name in names:
+        if name not in dimensions:
+            raise RunFileError(
+                f"{key} names {name!r}, which the sweep does not vary",
+                hint=f"it varies {', '.join(dimensions) or 'nothing'}",
+            )
+    return tuple(names)
+
+
+def _table(content: Settings, name: str) -> Settings:
+    table = content.get(name, {})
+    if not isinstance(table, Mapping):
+        raise RunFileError(f"{name} is a table of settings", hint=f"write [{name}] and its settings below")
+    return table
+
+
+def _list(content: Settings, name: str) -> Sequence[Any]:
+    entries = content[name]
+    if not isinstance(entries, list | tuple) or not entries:
+        raise RunFileError(f"{name} is a list of tables", hint=f"write [[{name}]] before the settings of each run")
+    return entries

@@ -1,0 +1,98 @@
+"""Export a run's rounds as traces to an OpenTelemetry collector, by OTLP over HTTP."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.spans import Span, spans_of
+from fedbus.agents.runtime.packages import package
+from fedbus.agents.tools.analysis.tables import RoundRow
+from fedbus.agents.tools.exports.direct import connect_directly
+from fedbus.agents.tools.system.settings import TraceSettings
+from fedbus.agents.tools.system.tracing import EXTRA, SENDER
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.logs import without_login
+
+BATCH_SIZE = 512
+"""Maximum number of spans in a request. OpenTelemetry's own span processors have the same default."""
+
+
+class CollectorError(FedbusError):
+    """The collector did not accept the spans of a round."""
+
+    code = "collector"
+
+
+class Export:
+    """Sends one trace for each finished round.
+
+    After a failure, and in a later export of the run, spans may be sent again, with the same ids.
+    """
+
+    def __init__(self, run: str, folder: Path) -> None:
+        self._sdk = package("opentelemetry.sdk.trace", EXTRA)
+        self._api = package("opentelemetry.trace", EXTRA)
+        resources = package("opentelemetry.sdk.resources", EXTRA)
+        self._resource = resources.Resource.create({"service.name": "fedbus"})
+        url = TraceSettings().url
+        connect_directly(url)
+        self._sender = package(SENDER, EXTRA).OTLPSpanExporter(endpoint=url)
+        self._sent: set[int] = set()
+        self._sending = threading.Lock()
+        self._url = without_login(url)
+        self.hint = f"the traces of fedbus at {self._url}"
+
+    def begin(self, view: RunView) -> None:
+        """Do nothing, because a trace is sent only when its round has finished."""
+
+    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+        """Send the traces of those rounds that were not sent yet.
+
+        Raises:
+            CollectorError: the collector does not answer, or rejects the spans.
+        """
+        with self._sending:
+            for row in rounds:
+                if row.round and row.round not in self._sent:
+                    self._send(spans_of(view.rounds[row.round]), row.round)
+                    self._sent.add(row.round)
+
+    def end(self, view: RunView) -> None:
+        """Wait until a request in progress has finished."""
+        with self._sending:
+            pass
+
+    def _send(self, spans: Iterator[Span], number: int) -> None:
+        while batch := [self._otel_span(span) for span in islice(spans, BATCH_SIZE)]:
+            if self._sender.export(batch).name != "SUCCESS":
+                raise CollectorError(
+                    f"no collector accepted the trace of round {number} at {self._url}",
+                    hint="start a collector that accepts OTLP over HTTP at this URL, or configure another one",
+                )
+
+    def _otel_span(self, span: Span) -> Any:
+        def context(span_id: str) -> Any:
+            flags = self._api.TraceFlags(self._api.TraceFlags.SAMPLED)
+            return self._api.SpanContext(int(span.trace, 16), int(span_id, 16), is_remote=False, trace_flags=flags)
+
+        code = self._api.StatusCode
+        return self._sdk.ReadableSpan(
+            name=span.name,
+            context=context(span.id),
+            parent=context(span.parent) if span.parent else None,
+            resource=self._resource,
+            attributes=span.attributes,
+            status=self._api.Status(code.ERROR if span.failed else code.UNSET, span.failed or None),
+            start_time=_nanoseconds(span.began),
+            end_time=_nanoseconds(span.ended),
+        )
+
+
+def _nanoseconds(at: datetime) -> int:
+    return round(at.timestamp() * 1_000_000) * 1_000

@@ -1,0 +1,158 @@
+"""When the updates of a simulated run arrive: as soon as they are trained, or in the virtual time of devices."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from itertools import repeat
+from typing import Protocol
+
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.results import UploadTimings
+from fedbus.agents.tools.simulation.crew import Crew
+from fedbus.agents.tools.simulation.devices import Fleet
+from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate
+
+CLIENT = "simulation"
+"""Name of the client in the events of a simulation without devices."""
+
+
+@dataclass(frozen=True)
+class Arrival:
+    """An update that reaches the gateway.
+
+    Attributes:
+        base_model: SHA-256 of the model that it was trained from.
+        times: the milestones of its task, in virtual time.
+    """
+
+    task: TaskAssigned
+    trained: TrainedUpdate
+    base_model: str
+    client: str = CLIENT
+    times: UploadTimings | None = None
+
+
+class Arrivals(Protocol):
+    """Decides in which order updates arrive, and at what time."""
+
+    def clock(self) -> datetime:
+        """Return the time of the next event."""
+
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
+        """Have the tasks trained."""
+
+    def next(self, until: datetime | None) -> Arrival | None:
+        """Return the next update that arrives by ``until``, or None.
+
+        If time is virtual, it jumps to the arrival, or to ``until`` if there is none.
+        """
+
+    @property
+    def is_virtual(self) -> bool:
+        """Whether rounds have deadlines. Without devices, no task is late."""
+
+
+class InOrder:
+    """Updates arrive in the order of their tasks, as soon as they are trained. No task is late."""
+
+    is_virtual = False
+
+    def __init__(self) -> None:
+        self._coming: Iterator[Arrival] = iter(())
+
+    def clock(self) -> datetime:
+        """Return the present time."""
+        return datetime.now(UTC)
+
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
+        """Have the tasks trained."""
+        self._coming = map(Arrival, tasks, crew.train(tasks, shared), repeat(shared.spec.base_model.sha256))
+
+    def next(self, until: datetime | None) -> Arrival | None:
+        """Return the next update, and wait until it is trained."""
+        return next(self._coming, None)
+
+
+@dataclass
+class VirtualTime:
+    """Updates arrive when the users' devices would finish, on a clock that jumps from one event to the next.
+
+    A device downloads the model and the user's examples, trains, and uploads the update. An update is lost if the
+    device drops out, or goes offline before the end of the upload.
+    """
+
+    fleet: Fleet
+    start: datetime
+    is_virtual: bool = field(default=True, init=False)
+    _now_s: float = field(default=0.0, init=False)
+    """Seconds since ``start``."""
+    _coming: list[tuple[float, int, Arrival]] = field(default_factory=list, init=False)
+    """Updates by their time of arrival. Of several at the same time, the one of the earlier task comes first."""
+    _begun: int = field(default=0, init=False)
+
+    def clock(self) -> datetime:
+        """Return the virtual time."""
+        return self.start + timedelta(seconds=self._now_s)
+
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
+        """Train the tasks that devices finish, and note when their updates arrive."""
+        begins = {}
+        for task in tasks:
+            begin_s = self.fleet.begins_at(task.user, self._now_s)
+            if begin_s is not None and not self.fleet.drops_out(task.user, task.round):
+                begins[task.user] = begin_s
+        done = [task for task in tasks if task.user in begins]
+        if (limit_s := shared.spec.time_limit_s) is not None:
+            shared = replace(
+                shared, most_trained={task.user: self._most_trained(task, shared, limit_s) for task in done}
+            )
+        for task, trained in zip(done, crew.train(done, shared), strict=True):
+            self._schedule(task, trained, shared, begins[task.user])
+
+    def _most_trained(self, task: TaskAssigned, shared: RoundInputs, limit_s: float) -> float:
+        """Return the number of examples that the user's device trains until the task's time limit."""
+        device = self.fleet.device(task.user)
+        left_s = limit_s - self._fetch_s(task, shared) - device.training_s(len(task.labels), 0)
+        return left_s * device.examples_per_s
+
+    def _fetch_s(self, task: TaskAssigned, shared: RoundInputs) -> float:
+        size = shared.base.nbytes + task.shard.size + (task.state.size if task.state else 0)
+        if shared.control is not None:
+            size += shared.control.nbytes
+        return size / self.fleet.device(task.user).download_bytes_s
+
+    def _schedule(self, task: TaskAssigned, trained: TrainedUpdate, shared: RoundInputs, begin_s: float) -> None:
+        device = self.fleet.device(task.user)
+        metrics = trained.metrics
+        fetch_s = self._fetch_s(task, shared)
+        predict_s = device.training_s(len(task.labels), 0)
+        train_s = device.training_s(0, metrics.trained_images if metrics else 0)
+        # Ditto trains a second model for as long, which the metrics do not show.
+        trained_s = begin_s + fetch_s + predict_s + train_s * (2 if shared.spec.ditto else 1)
+        arrives_s = trained_s + (len(trained.data) + len(trained.state or b"")) / device.upload_bytes_s
+        if arrives_s > self.fleet.available_until(task.user, begin_s):
+            return
+        if metrics is not None:
+            measured = {"fetch_s": fetch_s, "predict_s": predict_s, "train_s": train_s}
+            trained = trained.with_metrics(metrics.model_copy(update=measured))
+        times = UploadTimings(
+            upload_s=trained_s - self._now_s,
+            complete_s=arrives_s - self._now_s,
+            submitted_s=arrives_s - self._now_s,
+        )
+        self._begun += 1
+        arrival = Arrival(task, trained, shared.spec.base_model.sha256, task.user, times)
+        heapq.heappush(self._coming, (arrives_s, self._begun, arrival))
+
+    def next(self, until: datetime | None) -> Arrival | None:
+        """Return the next update that arrives by ``until``, or None. The clock jumps to it, or to ``until``."""
+        until_s = None if until is None else (until - self.start).total_seconds()
+        if self._coming and (until_s is None or self._coming[0][0] <= until_s):
+            self._now_s, _, arrival = heapq.heappop(self._coming)
+            return arrival
+        if until_s is not None:
+            self._now_s = max(self._now_s, until_s)
+        return None

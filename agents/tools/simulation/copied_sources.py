@@ -1,0 +1,70 @@
+"""Copy the data and the model of an earlier run into memory, so that a simulation can start from them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.run_control.run_file import RunObjects
+from fedbus.agents.runtime.run_control.run_setup import DataForModel
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.recording.files import read_document
+from fedbus.bus.schemas.values import Ref
+
+
+@dataclass(frozen=True)
+class CopiedSources:
+    """The objects that a run needs to start, and the folder with the files of its model."""
+
+    objects: MemoryObjects
+    artifacts: Path
+
+
+async def copy_sources(bus: EventBus, sources: RunObjects | DataForModel, folder: Path) -> CopiedSources:
+    """Copy what these sources refer to from ``bus``. The model's files are written into ``folder``.
+
+    Raises:
+        ObjectMissingError: the bus or recording does not have an object.
+        FedbusError: an object is damaged.
+    """
+    copies = MemoryObjects()
+
+    async def copy(refs: Iterable[Ref | None]) -> None:
+        for ref in refs:
+            if ref is not None:
+                await copies.put(await bus.objects.get(ref), media_type=ref.media_type)
+
+    if isinstance(sources, DataForModel):
+        dataset, artifacts, base_model = sources.trained_on, sources.artifacts, sources.base_model
+    else:
+        dataset, artifacts, base_model = [
+            await _reference(bus, name) for name in (sources.dataset, sources.artifacts, sources.base_model)
+        ]
+    await copy((dataset, artifacts, base_model))
+    if not isinstance(sources, DataForModel):
+        document = await read_document(bus, dataset, RunDataset)
+        shards = (user.clean or user.shard for user in document.users)
+        await copy((document.held_out, document.truth, *shards, *(user.state for user in document.users)))
+        if sources.forked_from is not None:
+            await copy((sources.forked_from.server_state,))
+    manifest = await read_document(bus, artifacts, ArtifactManifest)
+    # Recordings and exports of the new run need the files too.
+    await copy(file.ref for file in manifest.files.values())
+    for file in manifest.files.values():
+        target = folder / file.path
+        target.parent.mkdir(parents=True, exist_ok=True)
+        await copies.fetch_to(file.ref, target)
+    return CopiedSources(copies, folder)
+
+
+async def _reference(bus: EventBus, name: str) -> Ref:
+    if (ref := await bus.objects.info(name)) is None:
+        raise ObjectMissingError(
+            f"object {name} is missing", hint="a recording has the examples only with --include all"
+        )
+    return ref

@@ -1,0 +1,184 @@
+"""Train simulated users with a function of the caller, for instance with another framework or a new method."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+
+import numpy as np
+
+from fedbus.agents.core.learning.interfaces import Tensor
+from fedbus.agents.core.learning.task import TaskResult
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.local_training import LocalMethods
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, TrainedUpdate, Vector, checked
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.memory.objects import find
+from fedbus.data.files import some_of
+
+
+class TrainingFunctionError(FedbusError):
+    """The function that trains the users raised an error, or did not return float32 parameters."""
+
+    code = "training_function"
+
+
+@dataclass(frozen=True)
+class UserTask:
+    """What a training function gets besides the parameters.
+
+    Attributes:
+        user: Name of the user.
+        round: Number of the round, from 1.
+        seed: Seed for random choices. It differs between users and rounds.
+        labels: The class of each example, or None for examples without a label.
+        learning_rate: Learning rate of the round.
+        shapes: The name and shape of each trainable tensor, in the order in which the parameters contain them.
+        state: What the function returned as the user's state in their previous task, or None.
+        control: The server's control variate with the strategy ``scaffold``, or None if it is all zeros.
+    """
+
+    user: str
+    round: int
+    seed: int
+    labels: tuple[int | None, ...]
+    learning_rate: float
+    _decode: Callable[[], Tensor]
+    state: Vector | None = None
+    control: Vector | None = None
+    shapes: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
+
+    @cached_property
+    def examples(self) -> Tensor:
+        """The user's examples: uint8 images [n, height, width, channels], float32 vectors or int32 tokens."""
+        return self._decode()
+
+
+TrainUser = Callable[[Vector, UserTask], Vector | tuple[Vector, Vector]]
+"""Returns the trained parameters, float32 [n], for the parameters that the round starts from.
+
+It may return a second vector, which is the user's state: float32 of any length. The user's next task gets it as
+``UserTask.state``. Without a new state, the user keeps the previous one. Asynchronous runs keep no states.
+"""
+
+
+def check_function_settings(config: RunConfig) -> None:
+    """Check that a training function can carry out these settings, because fedbus does not change its steps.
+
+    Raises:
+        TrainingFunctionError: a setting would have no effect.
+    """
+    training = config.training
+    ignored = [name for name in LocalMethods.model_fields if getattr(training, name)]
+    if training.stragglers is not None and not training.stragglers.drop:
+        ignored.append("stragglers")
+    if ignored:
+        raise TrainingFunctionError(
+            f"a run with a training function cannot have the setting {ignored[0]}",
+            hint="apply the method in the function, and omit the setting",
+        )
+
+
+class CustomLearner(EngineLearner):
+    """Trains with a function of the caller, and evaluates with the model's engine.
+
+    Args:
+        keeps_states: whether the run keeps the states that the function returns.
+    """
+
+    def __init__(
+        self,
+        train: TrainUser,
+        kind: str,
+        dataset: RunDataset,
+        manifest: ArtifactManifest,
+        contents: Mapping[str, bytes],
+        folder: Path,
+        *,
+        keeps_states: bool = True,
+    ) -> None:
+        super().__init__(kind, dataset, manifest, contents, folder)
+        self._train, self._keeps_states = train, keeps_states
+        self._shapes = {tensor.name: tensor.shape for tensor in manifest.trainable}
+
+    @property
+    def engine(self) -> str:
+        """Name of the function, as events contain it."""
+        return f"function {getattr(self._train, '__name__', 'train')}"[:64]
+
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Train the tasks of a round, and yield their updates in the same order."""
+        for task in tasks:
+            labelled = sum(label is not None for label in task.labels)
+            # The function reports neither its predictions nor how often it trains on an example.
+            metrics = UpdateMetrics(
+                predictions=(), examples=labelled, mismatched_images=0, trained_images=labelled, own_examples=True
+            )
+            trained, state = self._trained(task, shared)
+            yield checked(task.user, TaskResult(trained - shared.base, metrics, state), shared)
+
+    def _trained(self, task: TaskAssigned, shared: RoundInputs) -> tuple[Vector, Vector | None]:
+        """Return the user's trained parameters and new state."""
+
+        def decode() -> Tensor:
+            if not task.shard.size:
+                raise TrainingFunctionError(
+                    f"{task.user} has no examples, because the run was simulated with own_data",
+                    hint="read the user's data in the function, or omit own_data",
+                )
+            return self._kind.decode(find(self._contents, task.shard)).examples
+
+        base, control = shared.base, shared.control
+        user = UserTask(
+            task.user,
+            task.round,
+            task.seed,
+            task.labels,
+            shared.spec.learning_rate,
+            decode,
+            state=shared.state_of(task.user),
+            control=None if control is None else control[: len(base)],
+            shapes=self._shapes,
+        )
+        try:
+            # Torch trains in place, in the memory of the array that it was given.
+            result = self._train(base.copy(), user)
+        except TrainingFunctionError:
+            raise
+        except Exception as error:
+            raise TrainingFunctionError(
+                f"the training function failed for {task.user}: {type(error).__name__}: {error}"
+            ) from error
+        trained, state = result if isinstance(result, tuple) and len(result) == 2 else (result, None)
+        if not isinstance(trained, np.ndarray) or trained.shape != base.shape or trained.dtype != np.float32:
+            found = f"{trained.dtype} {trained.shape}" if isinstance(trained, np.ndarray) else type(trained).__name__
+            tensors = some_of([f"{name} {shape}" for name, shape in self._shapes.items()])
+            raise TrainingFunctionError(
+                f"the training function returned {found}, and the model has float32 ({len(base)},): {tensors}",
+                hint="return one numpy array with these tensors, flattened, in the order of task.shapes",
+            )
+        if state is not None and not self._keeps_states:
+            raise TrainingFunctionError(
+                "the training function returned a state, and an asynchronous run keeps none: a task can begin before "
+                "the user's last update counts",
+                hint="return only the parameters, or simulate without the setting asynchronous",
+            )
+        if state is not None and (
+            not isinstance(state, np.ndarray) or state.ndim != 1 or state.dtype != np.float32 or not len(state)
+        ):
+            raise TrainingFunctionError(
+                "the training function returned a state that is not a float32 vector",
+                hint="return the parameters and a one-dimensional float32 array",
+            )
+        if shared.spec.has_control and state is None and user.state is None:
+            raise TrainingFunctionError(
+                f"the training function returned no state for {task.user}, and the strategy scaffold needs one",
+                hint="return the parameters and the user's new control variate, or use another strategy",
+            )
+        return trained, state

@@ -1,0 +1,91 @@
+"""Open the devices that a person names on the command line or in a program."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from fedbus.agents.core.schemas.short_settings import parse_setting
+from fedbus.agents.tools.simulation.devices import SimulatedFleet
+from fedbus.agents.tools.simulation.fleet_spec import FLEETS, FleetError, FleetSpec, spec_with
+from fedbus.agents.tools.simulation.traces import TracedFleet
+from fedbus.agents.tools.simulation.traces_files import read_trace
+
+_SPEED = frozenset({"examples_per_s", "spread", "slow", "slowdown"})
+_NETWORK = frozenset({"download_bytes_s", "upload_bytes_s", "network_spread"})
+_PERIODS = frozenset({"available", "available_s", "night"})
+"""Settings that have no effect if a file determines speeds, bandwidths or available periods."""
+
+
+def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
+    """Return the devices that a user names.
+
+    Args:
+        devices: a name from ``FLEETS`` or a file, then settings from ``FleetSpec``, separated by commas: ``phones``,
+            ``phones,slow=0.2,dropout=5%`` or ``devices.csv,dropout=0.1``. The setting ``available`` can also be a file.
+        seed: all random choices follow from it.
+
+    Raises:
+        FleetError: a name, setting or file is missing or invalid.
+    """
+    head, *rest = [devices] if Path(devices).is_file() else devices.split(",")
+    if "=" in head and not Path(head).is_file():
+        head, rest = "phones", [head, *rest]
+    settings = dict(map(_setting, rest))
+    available = None
+    if isinstance(settings.get("available"), str):
+        available = read_trace(Path(str(settings.pop("available"))))
+        if available.periods is None:
+            raise FleetError(
+                f"{available.source} does not say when devices are available", hint="add the columns from_s and to_s"
+            )
+    if head in FLEETS:
+        spec = spec_with(FLEETS[head], settings)
+        if available is None:
+            return SimulatedFleet(spec, seed)
+        _check_unused(spec, _PERIODS, available.source)
+        return TracedFleet(None, spec, seed, available)
+    if not Path(head).exists() and not set(head) & set("./\\"):
+        raise FleetError(f"unknown devices {head!r}", hint=f"use {', '.join(FLEETS)}, or a file with devices")
+    trace = read_trace(Path(head))
+    # A file of real devices need not have any that fail.
+    spec = spec_with(FLEETS["phones"].model_copy(update={"dropout": 0.0}), settings)
+    if trace.examples_per_s is not None:
+        _check_unused(spec, _SPEED, trace.source)
+    if trace.download_bytes_s is not None and trace.upload_bytes_s is not None:
+        _check_unused(spec, _NETWORK, trace.source)
+    if trace.periods is not None or available is not None:
+        _check_unused(spec, _PERIODS, (available or trace).source)
+    return TracedFleet(trace, spec, seed, available)
+
+
+def with_files(devices: str, renamed: Callable[[str], str]) -> str:
+    """Return the text for the same devices with other names for its files.
+
+    Args:
+        devices: a text as for ``open_fleet``.
+        renamed: returns the new name for a part that can be the name of a file. Other parts stay as they are.
+    """
+    if (whole := renamed(devices)) != devices:
+        return whole
+    parts = []
+    for part in devices.split(","):
+        name, equals, value = part.partition("=")
+        parts.append(f"{name}={renamed(value.strip())}" if equals and name.strip() == "available" else renamed(part))
+    return ",".join(parts)
+
+
+def _setting(text: str) -> tuple[str, float | str]:
+    try:
+        name, value = parse_setting(text)
+    except ValueError as error:
+        raise FleetError(str(error), hint="write NAME=VALUE, such as slow=0.2") from None
+    if isinstance(value, str) and name != "available":
+        raise FleetError(f"{name} needs a number, not {value!r}", hint=f"write {name}=0.2, for example")
+    return name, value
+
+
+def _check_unused(spec: FleetSpec, determined: frozenset[str], source: str) -> None:
+    """Reject settings that would have no effect, because the file determines them."""
+    if unused := sorted(spec.model_fields_set & determined):
+        raise FleetError(f"{source} determines this itself, so {unused[0]} has no effect", hint=f"omit {unused[0]}")

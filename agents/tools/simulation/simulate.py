@@ -1,0 +1,228 @@
+"""Simulate a run from its settings and sources to its end, in one process and without a disk."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, TypeVar
+
+from fedbus.agents.core.schemas.events import RunFinished, RunStarted, Simulated
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.labeller.service import Labeller
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.runtime.run_control.run_commands import begin_run
+from fedbus.agents.runtime.run_control.run_file import AnySources
+from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.tools.simulation.arrivals import Arrivals, InOrder, VirtualTime
+from fedbus.agents.tools.simulation.copied_sources import CopiedSources
+from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
+from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
+from fedbus.agents.tools.simulation.devices_by_name import open_fleet
+from fedbus.agents.tools.simulation.elastic import Elastic
+from fedbus.agents.tools.simulation.learner import EngineLearner
+from fedbus.agents.tools.simulation.population import is_about_rounds, start_population
+from fedbus.agents.tools.simulation.restarts import Restart, RestartedRun
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.schemas.envelope import Stored
+
+T = TypeVar("T")
+PHONES = "phones,dropout=0"
+"""Devices of a run that needs virtual time, if none are given. They decide which updates count."""
+
+
+class SimulationRefusedError(FedbusError):
+    """A run cannot be simulated with these settings."""
+
+    code = "simulation_refused"
+
+
+@dataclass(frozen=True)
+class SimulationOptions:
+    """How to simulate a run. None of it changes the model, except for ``devices``, ``together`` and ``train``.
+
+    With ``together``, the number of workers changes how many users a call trains, and so the rounding.
+
+    Attributes:
+        workers: the largest number of worker processes. Default: one for each core that this process may use.
+        devices: the users' devices, or their name or file (``open_fleet``). Without them, no update is late or lost.
+            If the run's settings need virtual time, such as a lower quorum, the default is phones that never drop out.
+        starts_at: virtual time at which a run with devices starts. Default: now.
+        keeps_updates: whether to keep the updates, so that the recording can be replayed.
+        together: whether to train many users in one call, which is faster and rounds differently.
+        train: a function that trains the users instead of the model's engine.
+        own_data: whether ``train`` has its own data. Users then have no examples, and the log has no
+            events about single users.
+        restarts: agents that crash and start again during the run, for tests. They need the updates.
+        watch: called with each event.
+    """
+
+    workers: int | None = None
+    devices: str | Fleet | None = None
+    starts_at: datetime | None = None
+    keeps_updates: bool = False
+    together: bool = False
+    train: TrainUser | None = None
+    own_data: bool = False
+    restarts: Sequence[Restart] = ()
+    watch: Callable[[Stored], object] | None = None
+
+
+@dataclass(frozen=True)
+class SimulatedBus:
+    """The events and objects of a simulated run."""
+
+    started: RunStarted
+    finished: RunFinished
+    bus: MemoryBus
+
+
+def simulate(
+    run: str,
+    config: RunConfig,
+    sources: AnySources,
+    options: SimulationOptions,
+    copies: CopiedSources | None = None,
+) -> SimulatedBus:
+    """Simulate a run.
+
+    Args:
+        sources: the files with data and model. Other sources need ``copies``, the result of ``copy_sources``.
+
+    Raises:
+        DataMismatchError: data and model do not match.
+        SimulationRefusedError: the run cannot be labelled, or has users at edge sites.
+        TrainingFunctionError: the run has a setting that the function ``options.train`` would not follow.
+        FedbusError: artifacts or data are missing or damaged, or a setting is unknown.
+    """
+    check_workers(options.workers)
+    if options.own_data and options.train is None:
+        raise SimulationRefusedError("users without examples need a function that trains them", hint="pass train=…")
+    if options.train is not None:
+        check_function_settings(config)
+    if isinstance(sources, RunSources) and sources.sites:
+        raise SimulationRefusedError(
+            "the data of edge sites do not leave them, so they cannot take part in a simulation",
+            hint="simulate with the other users, or start a live run: fedbus run start",
+        )
+    folder = copies.artifacts if copies else _files(sources).artifacts
+    devices = options.devices or (PHONES if _needs_time(config) else "")
+    arrivals = _arrivals(config, devices, options.starts_at)
+    simulated = Simulated(devices=devices[:500] if isinstance(devices, str) else type(devices).__name__)
+    log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
+    if options.own_data:
+        log.keeps = is_about_rounds
+    bus = MemoryBus(log, objects)
+    if options.own_data:
+        started = complete(start_population(bus, run, config, _files(sources), simulated))
+    else:
+        started = complete(_prepare(bus, run, config, sources, simulated))
+    if options.watch:
+        for stored in log:
+            options.watch(stored)
+    dataset = RunDataset.model_validate_json(objects.read(started.dataset))
+    manifest = ArtifactManifest.model_validate_json(objects.read(started.artifacts))
+    inputs = (config.kind, dataset, manifest, objects.contents, folder)
+    learner = _learner(options, inputs, keeps_states=config.asynchronous is None)
+    with Elastic(learner, options.workers or available_cores()) as crew:
+        simulation = RestartedRun(
+            options.restarts,
+            log,
+            objects,
+            dataset,
+            arrivals,
+            crew,
+            keeps_updates=options.keeps_updates,
+            watch=options.watch,
+            has_data=not options.own_data,
+        )
+        return SimulatedBus(started, simulation.finish(), bus)
+
+
+def _learner(
+    options: SimulationOptions,
+    inputs: tuple[str, RunDataset, ArtifactManifest, Mapping[str, bytes], Path],
+    *,
+    keeps_states: bool,
+) -> EngineLearner:
+    if options.train is not None:
+        return CustomLearner(options.train, *inputs, keeps_states=keeps_states)
+    if not options.together:
+        return EngineLearner(*inputs)
+    # Imported here, because onnx loads slowly.
+    from fedbus.agents.tools.simulation.crowd_learner import CrowdLearner
+
+    return CrowdLearner(*inputs)
+
+
+def check_workers(workers: int | None) -> None:
+    """Check the largest number of worker processes that a program gives.
+
+    Raises:
+        SimulationRefusedError: it is not a whole number from 1.
+    """
+    if workers is not None and (not isinstance(workers, int) or workers < 1):
+        raise SimulationRefusedError(
+            f"workers is a whole number from 1, not {workers!r}", hint="leave it out for one worker on each core"
+        )
+
+
+def _needs_time(config: RunConfig) -> bool:
+    """Return whether the run's settings make no sense without virtual time."""
+    return not _waits_for_all(config) or config.training.time_limit_s is not None
+
+
+def _waits_for_all(config: RunConfig) -> bool:
+    return config.asynchronous is None and config.quorum.fraction == 1
+
+
+def _arrivals(config: RunConfig, devices: str | Fleet, starts_at: datetime | None) -> Arrivals:
+    if not devices:
+        return InOrder()
+    fleet = open_fleet(devices, config.seed) if isinstance(devices, str) else devices
+    if isinstance(fleet, SimulatedFleet) and fleet.spec.dropout and _waits_for_all(config):
+        raise SimulationRefusedError(
+            f"devices drop out of {fleet.spec.dropout:.0%} of their tasks, and the rounds wait for all updates",
+            hint="use a lower quorum, such as 0.8, or devices with dropout=0",
+        )
+    return VirtualTime(fleet, starts_at or datetime.now(UTC).replace(microsecond=0))
+
+
+def _files(sources: AnySources) -> RunSources:
+    if not isinstance(sources, RunSources):
+        raise SimulationRefusedError(
+            "the settings name data and model on a bus, and not in files", hint="replace [objects] by [sources]"
+        )
+    return sources
+
+
+async def _prepare(
+    bus: MemoryBus, run: str, config: RunConfig, sources: AnySources, simulated: Simulated
+) -> RunStarted:
+    """Start the run and label its examples."""
+    started = await begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated)
+    (stored,) = bus.log
+    await Labeller(bus, LabellerSettings()).handle(stored)
+    for event in bus.log.without_envelopes():
+        if isinstance(event.event.data, RunFinished):
+            raise SimulationRefusedError(event.event.data.reason)
+    return started
+
+
+def complete(work: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine to its end, also in a program that runs an event loop, such as a notebook."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return asyncio.run(work)
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(asyncio.run, work).result()

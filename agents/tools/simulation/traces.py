@@ -1,0 +1,129 @@
+"""Let real devices take part in a simulation: their speeds, networks and available periods come from a file."""
+
+from __future__ import annotations
+
+import math
+from array import array
+from bisect import bisect_right
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from fedbus.agents.tools.simulation.devices import EARLY_S, Device, SimulatedFleet, hashed
+from fedbus.agents.tools.simulation.fleet_spec import FleetSpec
+
+
+@dataclass(frozen=True)
+class Periods:
+    """The times at which devices are available, in seconds since the start of the run.
+
+    Attributes:
+        first: index of each device's first period, and behind them the number of periods [devices + 1].
+        starts: starts of the periods, ascending for each device. The first is negative if its period begins in the
+            repetition before.
+        ends: their ends, which are before the next start.
+        repeat_s: time after which a device's periods repeat, or infinity [devices].
+    """
+
+    first: array[int]
+    starts: array[float]
+    ends: array[float]
+    repeat_s: array[float]
+
+    def next_period(self, device: int, at_s: float) -> tuple[float, float] | None:
+        """Return start and end of the period that contains the time, or of the next one, or None."""
+        first, last = self.first[device], self.first[device + 1]
+        if first == last:
+            return None
+        at_s, repeat_s, before = at_s + EARLY_S, self.repeat_s[device], 0.0
+        if repeat_s < math.inf:
+            before = math.floor(at_s / repeat_s) * repeat_s
+        index = bisect_right(self.ends, at_s - before, first, last)
+        if index == last:
+            if repeat_s == math.inf:
+                return None
+            index, before = first, before + repeat_s
+        return before + self.starts[index], before + self.ends[index]
+
+
+@dataclass(frozen=True)
+class Trace:
+    """Devices from a file. A speed is NaN, or a column None, if the file does not have it.
+
+    Attributes:
+        source: name of the file, for messages.
+        names: index of each device by its name.
+        count: number of devices.
+        examples_per_s: examples trained per second [devices].
+        download_bytes_s: bytes received per second [devices].
+        upload_bytes_s: bytes sent per second [devices].
+        periods: when the devices are available; None if they always are.
+        notes: sentences on parts of the file that were not used.
+    """
+
+    source: str
+    names: Mapping[str, int]
+    count: int
+    examples_per_s: array[float] | None = None
+    download_bytes_s: array[float] | None = None
+    upload_bytes_s: array[float] | None = None
+    periods: Periods | None = None
+    notes: tuple[str, ...] = ()
+
+    def index_of(self, user: str, draw: str) -> int:
+        """Return the index of the user's device: the one of the same name, or else a random one.
+
+        ``draw`` names the random choice. Equal names give equal choices.
+        """
+        named = self.names.get(user)
+        return hashed(f"{draw}/{user}")[0] * self.count >> 32 if named is None else named
+
+
+class TracedFleet:
+    """Devices from a file. What the file does not have comes from a ``FleetSpec``.
+
+    Args:
+        trace: the devices.
+        spec: distributions for the properties that the devices lack.
+        seed: decides which devices the users get that the file does not name.
+        available: a file with the periods of availability, if it is another one.
+    """
+
+    def __init__(self, trace: Trace | None, spec: FleetSpec, seed: int, available: Trace | None = None) -> None:
+        self._trace, self._draw = trace, f"{seed}/trace"
+        self._others = SimulatedFleet(spec, seed)
+        self._available = available or trace
+        self._period_draw = f"{seed}/periods" if available else self._draw
+        self.notes = tuple(note for each in (trace, available) if each for note in each.notes)
+
+    def device(self, user: str) -> Device:
+        """Return the user's device."""
+        device, trace = self._others.device(user), self._trace
+        if trace is None:
+            return device
+        index = trace.index_of(user, self._draw)
+        known = (trace.examples_per_s, trace.download_bytes_s, trace.upload_bytes_s)
+        return Device(*(_known(column, index, other) for column, other in zip(known, device, strict=True)))
+
+    def begins_at(self, user: str, at_s: float) -> float | None:
+        """Return when the device is available next, or None if it never is again."""
+        trace = self._available
+        if trace is None or trace.periods is None:
+            return self._others.begins_at(user, at_s)
+        period = trace.periods.next_period(trace.index_of(user, self._period_draw), at_s)
+        return None if period is None else max(at_s, period[0])
+
+    def available_until(self, user: str, at_s: float) -> float:
+        """Return the end of the available period at ``at_s``, or ``at_s`` if the device is not available then."""
+        trace = self._available
+        if trace is None or trace.periods is None:
+            return self._others.available_until(user, at_s)
+        period = trace.periods.next_period(trace.index_of(user, self._period_draw), at_s)
+        return at_s if period is None or period[0] > at_s + EARLY_S else period[1]
+
+    def drops_out(self, user: str, round: int) -> bool:
+        """Return whether the device drops out of its task in this round."""
+        return self._others.drops_out(user, round)
+
+
+def _known(column: array[float] | None, index: int, other: float) -> float:
+    return other if column is None or math.isnan(column[index]) else column[index]

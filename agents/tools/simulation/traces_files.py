@@ -1,0 +1,232 @@
+"""Read a file with real devices: a table in any format that ``fedbus data prepare`` reads, or JSON."""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.tools.simulation.fleet_spec import FleetError
+from fedbus.agents.tools.simulation.traces import Periods, Trace
+from fedbus.agents.tools.simulation.traces_columns import UNITS, Property, bytes_per_second_in, meaning_of
+from fedbus.agents.tools.simulation.traces_dates import MixedTimesError, seconds_since_start
+from fedbus.agents.tools.simulation.traces_json import read_devices
+from fedbus.agents.tools.simulation.traces_periods import merged_periods
+from fedbus.bus.errors import FedbusError
+from fedbus.data.errors import QuestionError, TableError
+from fedbus.data.files import some_of
+from fedbus.data.tables.content import Content, read_as
+from fedbus.data.tables.files import read_table
+from fedbus.data.tables.marks import plain
+from fedbus.data.tables.notation import Notation, find_notation
+from fedbus.data.tables.table import Table
+
+MAX_DEVICES, MAX_PERIODS = 1_000_000, 20_000_000
+"""Largest numbers of devices and of their periods in a file. They take up to 0.5 GB of memory."""
+_LARGEST = 1e12
+"""Largest number in any column, in its own unit, so that no time becomes infinite."""
+_COLUMNS = "examples_per_s or ms_per_example, download_kbit_s, upload_kbit_s, from_s and to_s"
+_LIMITS: tuple[Property, Property] = "from", "to"
+_ONE_KIND = "write all times as seconds since the start of the run, or all as dates"
+_PICKLES = b"\x80", b"(dp", b"(lp", b"}q", b"]q"
+"""First bytes of pickle files with a dictionary or a list. Since protocol 2, the first byte is always the same."""
+
+
+def read_trace(path: Path) -> Trace:
+    """Read the devices of a file.
+
+    Raises:
+        FleetError: the file cannot be read, does not describe devices, or has an impossible value.
+    """
+    try:
+        with path.open("rb") as stream:
+            start = stream.read(3)
+    except OSError as error:
+        raise FleetError(f"cannot read {path}: {error.strerror}") from None
+    if start.startswith(_PICKLES):
+        raise FleetError(
+            f"{path} is a pickle file, which can run any program when it is opened",
+            hint="if you trust it, convert it: python -c \"import json, pickle; json.dump(pickle.load(open('"
+            f"{path.name}', 'rb')), open('{path.name}.json', 'w'))\"",
+        )
+    try:
+        return trace_of(read_devices(path) or read_table(path))
+    except QuestionError as error:
+        raise FleetError(f"{path}: {error.message}", hint="write numbers as 1234.5, and dates as 2026-12-31") from None
+    except TableError as error:
+        raise FleetError(error.message, hint=error.hint) from None
+
+
+def trace_of(table: Table) -> Trace:
+    """Return the devices in a table. A device can have several rows, one for each period in which it is available.
+
+    Raises:
+        FleetError: the table does not describe devices, or has an impossible value.
+        QuestionError: its numbers or dates can be read in several ways.
+    """
+    columns = _Columns(table)
+    index, names = columns.devices()
+    count = int(index.max()) + 1
+    periods = columns.periods(index, count)
+    speed, time = columns.numbers("speed"), columns.numbers("time")
+    if speed is None and time is not None:
+        speed = 1 / time
+    network = columns.numbers("network")
+    download, upload = columns.numbers("download"), columns.numbers("upload")
+    download, upload = network if download is None else download, network if upload is None else upload
+    if periods is None and speed is None and download is None and upload is None:
+        raise FleetError(
+            f"{table.source} has no column about devices; it has {table.names}", hint=f"name its columns {_COLUMNS}"
+        )
+    return Trace(
+        table.source,
+        names,
+        count,
+        examples_per_s=None if speed is None else columns.of_device(speed, index, count),
+        download_bytes_s=None if download is None else columns.of_device(download, index, count),
+        upload_bytes_s=None if upload is None else columns.of_device(upload, index, count),
+        periods=periods,
+        notes=columns.notes(),
+    )
+
+
+class _Columns:
+    """The columns of a table by the property that they have."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self._found: dict[Property, tuple[str, float | None]] = {}
+        self._ignored = []
+        for name in table.columns:
+            meaning = meaning_of(name)
+            if meaning is None:
+                self._ignored.append(name)
+            elif meaning.property == "name" and "name" in self._found:
+                # Some files have the model of a user's device, too.
+                used = self._found["name"][0]
+                chosen, other = (name, used) if "user" in name.lower() else (used, name)
+                self._found["name"] = chosen, None
+                self._ignored.append(other)
+            elif meaning.property in self._found:
+                raise self._error(f"has two columns for the same: {self._found[meaning.property][0]} and {name}")
+            else:
+                self._found[meaning.property] = name, meaning.factor
+        numeric = [name for kind, (name, _) in self._found.items() if kind != "name"]
+        self._notation: Notation = find_notation(table, numeric)
+
+    def notes(self) -> tuple[str, ...]:
+        """Return the notes of the reader, and one about columns that have no known property."""
+        ignored = (f"columns without a meaning for devices: {some_of(self._ignored)}",) if self._ignored else ()
+        return *self._table.notes, *ignored
+
+    def devices(self) -> tuple[NDArray[np.int64], Mapping[str, int]]:
+        """Return the index of each row's device, int64 [rows], and the index of each name."""
+        import pandas
+
+        rows = len(self._table)
+        names: Mapping[str, int] = {}
+        index = np.arange(rows)
+        if "name" in self._found:
+            column = self._found["name"][0]
+            texts = [text and (plain(text) or None) for text in self._table.texts(column, "")]
+            found, distinct = pandas.factorize(np.array(texts, object))
+            if (found < 0).any():
+                row = int(np.argmin(found))
+                raise self._error(f"has no name in column {column}", row, hint="name each device")
+            index = np.asarray(found, np.int64)
+            names = {str(name): number for number, name in enumerate(distinct)}
+        if index.max() >= MAX_DEVICES or rows > MAX_PERIODS:
+            raise self._error(
+                f"has {index.max() + 1:,} devices in {rows:,} rows; at most {MAX_DEVICES:,} in {MAX_PERIODS:,} are "
+                "possible"
+            )
+        return index, names
+
+    def numbers(self, kind: Property, *, least: float = 1e-9) -> NDArray[np.float64] | None:
+        """Return a column in seconds, bytes or examples per second, with NaN for gaps, or None if it is missing."""
+        if kind not in self._found:
+            return None
+        name, factor = self._found[kind]
+        content = self._numbers(name)
+        if kind in ("download", "upload", "network"):
+            factor = bytes_per_second_in(content.unit.replace(" ", "")) if content.unit else factor
+            if factor is None:
+                raise self._error(
+                    f"does not say in which unit {name} is", hint=f"put it into the name of the column: {UNITS}"
+                )
+        numbers = np.asarray(content.numbers, np.float64)
+        wrong = np.flatnonzero((numbers < least) | (numbers > _LARGEST))
+        if len(wrong):
+            row = int(wrong[0])
+            raise self._error(f"{name} is {numbers[row]:g}", row, hint=f"it must be from {least:g} to {_LARGEST:g}")
+        return numbers * (factor or 1.0)
+
+    def periods(self, index: NDArray[np.int64], count: int) -> Periods | None:
+        """Return the available periods of the devices, or None if the table has none."""
+        limits = self._limits()
+        if not limits:
+            return None
+        # A gap means that the period has no such limit.
+        gaps = np.full(len(index), np.nan)
+        starts, ends = limits.get("from", gaps), limits.get("to", gaps)
+        starts, ends = np.where(np.isnan(starts), 0.0, starts), np.where(np.isnan(ends), np.inf, ends)
+        backwards = np.flatnonzero(ends < starts)
+        if len(backwards):
+            row = int(backwards[0])
+            start, end = (
+                f"{name} is {self._table.texts(name, '')[row]}" for name, _ in map(self._found.__getitem__, _LIMITS)
+            )
+            raise self._error(f"a period ends before it starts: {start}, {end}", row)
+        repeat = self.numbers("repeat")
+        repeat_s = np.full(count, np.inf) if repeat is None else np.array(self.of_device(repeat, index, count))
+        repeat_s[np.isnan(repeat_s)] = np.inf
+        return merged_periods(index, starts, ends, repeat_s)
+
+    def _limits(self) -> dict[Property, NDArray[np.float64]]:
+        """Return starts and ends of the periods in seconds since the start of the run, with NaN for gaps."""
+        names = {kind: self._found[kind][0] for kind in _LIMITS if kind in self._found}
+        dates = {kind: content for kind, name in names.items() if (content := self._dates(name))}
+        if not dates:
+            return {kind: numbers for kind in names if (numbers := self.numbers(kind, least=0)) is not None}
+        for kind, name in names.items():
+            if kind not in dates and self._numbers(name).filled:
+                raise self._error(f"has numbers in {name}, but dates in {names[next(iter(dates))]}", hint=_ONE_KIND)
+        try:
+            return dict(zip(dates, seconds_since_start(list(dates.values())), strict=True))
+        except MixedTimesError as error:
+            raise self._error(f"has {error}", hint="write all of them in the same way") from None
+
+    def of_device(self, values: NDArray[np.float64], index: NDArray[np.int64], count: int) -> array[float]:
+        """Return the value of each device. Its rows must agree; some may have gaps."""
+        result = np.full(count, np.nan)
+        known = ~np.isnan(values)
+        # The first row of a device counts, so it is written last.
+        result[index[known][::-1]] = values[known][::-1]
+        differs = np.flatnonzero(known & (result[index] != values))
+        if len(differs):
+            row = int(differs[0])
+            raise self._error("a device has another speed than in an earlier row", row, hint="give it one value")
+        return array("d", result.tobytes())
+
+    def _numbers(self, name: str) -> Content:
+        return self._checked(name, read_as("number", self._table.cells(name), self._notation))
+
+    def _dates(self, name: str) -> Content | None:
+        """Return a column of dates, or None if most of its cells are something else, or it is empty."""
+        dates = read_as("date", self._table.cells(name), self._notation)
+        return self._checked(name, dates) if dates.filled and dates.filled >= dates.unreadable else None
+
+    def _checked(self, name: str, content: Content) -> Content:
+        if content.unreadable:
+            row, cell = content.example
+            raise self._error(f"{name} is {cell!r}, which is not a {content.kind}", row)
+        if content.numbers.ndim != 1:
+            raise self._error(f"{name} has several numbers in a row")
+        return content
+
+    def _error(self, problem: str, row: int | None = None, *, hint: str = "") -> FedbusError:
+        place = "" if row is None else f", {self._table.row(row)}:"
+        return FleetError(f"{self._table.source}{place} {problem}", hint=hint or "correct the file")

@@ -1,0 +1,216 @@
+"""Find Chromium, and build the command of a headless browser whose tabs train without user input."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+from urllib.parse import urlencode, urlsplit
+
+from fedbus.agents.runtime.bundled_files import PAGE
+from fedbus.agents.runtime.proxies import is_this_machine
+from fedbus.agents.tools.system.browser_check import NO_SANDBOX, start_problem
+from fedbus.agents.tools.system.browser_home import browser_environment
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.processes import Command
+from fedbus.agents.tools.system.settings import SystemSettings
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.files import write_private
+
+START_PAGE = "start.html"
+MOST_TABS = 16
+"""Clients in one browser. Its tabs share their stored results, but also six HTTP connections to the gateway."""
+PROGRAMS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+FLAGS = (
+    "--headless=new",
+    "--disable-gpu",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--disable-background-timer-throttling",
+    "--disable-renderer-backgrounding",
+    "--disable-backgrounding-occluded-windows",
+    "--disable-popup-blocking",
+    "--disable-extensions",
+    "--no-first-run",
+    "--no-default-browser-check",
+    "--disable-quic",
+    "--mute-audio",
+    "--enable-logging=stderr",
+)
+
+
+class ChromiumMissingError(FedbusError):
+    """No Chromium is installed, or ``FEDBUS_CHROMIUM`` is not a file."""
+
+    code = "chromium_missing"
+
+
+class ChromiumUnusableError(ChromiumMissingError):
+    """Chromium is installed, but does not start."""
+
+    code = "chromium_unusable"
+
+
+class PageMissingError(FedbusError):
+    """The browser client was not built."""
+
+    code = "page_missing"
+
+
+def find_chromium() -> Path:
+    """Return a Chromium that starts: ``FEDBUS_CHROMIUM`` if it is set, else the first working one on ``PATH``.
+
+    The first call in a process starts the browser to check it, which usually takes one to three seconds.
+
+    Raises:
+        ChromiumMissingError: no Chromium is installed, or ``FEDBUS_CHROMIUM`` is not a file.
+        ChromiumUnusableError: Chromium is installed, but does not start.
+    """
+    if chosen := SystemSettings().chromium:
+        if not chosen.is_file():
+            raise ChromiumMissingError(f"FEDBUS_CHROMIUM is set to {chosen}, which is not a file")
+        installed = [chosen]
+    else:
+        installed = [Path(path) for name in PROGRAMS if (path := shutil.which(name))]
+    if not installed:
+        raise ChromiumMissingError(
+            "no Chromium found",
+            hint="install it (Debian: apt-get install -y chromium), set FEDBUS_CHROMIUM, or train with "
+            "--clients native:2",
+        )
+    for program in installed:
+        if not _start_problem(program):
+            return program
+    raise _unusable(installed[0])
+
+
+def _start_problem(program: Path) -> str:
+    return start_problem(program, (*FLAGS, *network_flags("http://localhost"), *_sandbox_flags()))
+
+
+def _unusable(program: Path) -> ChromiumUnusableError:
+    problem = _start_problem(program)
+    if problem == NO_SANDBOX:
+        fix = "on Debian, apt-get install -y chromium-sandbox"
+    else:
+        fix = "install it again, or set FEDBUS_CHROMIUM to another browser"
+    return ChromiumUnusableError(f"{program} {problem}", hint=f"{fix}; or train with --clients native:2")
+
+
+def check_clients(mix: ClientMix) -> None:
+    """Check that this machine can run the browser clients of ``mix``, if it has any.
+
+    Raises:
+        ChromiumMissingError, ChromiumUnusableError: see ``find_chromium``.
+        PageMissingError: the browser client was not built.
+    """
+    if mix.browser:
+        check_page()
+        find_chromium()
+
+
+def check_page() -> str:
+    """Return the path of the built browser client's main page.
+
+    Raises:
+        PageMissingError: the browser client was not built.
+    """
+    page = PAGE / "index.html"
+    if not page.is_file():
+        raise PageMissingError(
+            "the browser client is not built",
+            hint="make setup builds it (needs Node 22.12 or later), or train with --clients native:2",
+        )
+    return str(page)
+
+
+def browser_clients(
+    names: Sequence[str],
+    gateway: str,
+    token: str,
+    *,
+    profile: Path,
+    log_path: Path,
+    threads: int | None = None,
+    engine: str = "",
+) -> Command:
+    """Return the command of a headless browser that opens the gateway's page once for each client, and trains at once.
+
+    The browser first opens a file that only this account can read, and that redirects to the gateway. The gateway's URL
+    contains the token, so it must not be on the command line, which every account of the machine can read.
+
+    Args:
+        names: names of the clients. The command is named after the first.
+        gateway: URL of the gateway.
+        token: token that lets the browser join.
+        profile: folder for the browser's files. It is created again at every start, with only the gateway page's
+            databases. So a browser that has crashed need not run a model's frozen layers again.
+        threads: number of threads that train in each tab. By default, the page measures which number is fastest.
+        engine: name of the training engine. By default, the page chooses one.
+
+    Raises:
+        ChromiumMissingError, ChromiumUnusableError: see ``find_chromium``.
+    """
+    # The page treats ``unseen`` as an alias of ``headless``, and then loads no dashboard.
+    parameters = {"autostart": "1", "unseen": "1", "threads": threads, "engine": engine}
+    given = {key: value for key, value in parameters.items() if value}
+    pages = [f"{gateway}/?{urlencode({'client': name} | given)}#token={token}" for name in names]
+    return Command(
+        name=names[0],
+        env=browser_environment(profile),
+        argv=(
+            str(find_chromium()),
+            *FLAGS,
+            *network_flags(gateway),
+            *_sandbox_flags(),
+            f"--user-data-dir={profile}",
+            "--window-size=1280,900",
+            (profile / START_PAGE).as_uri(),
+        ),
+        log_path=log_path,
+        prepare=lambda: _create_profile(profile, gateway, pages),
+        is_client=True,
+    )
+
+
+def network_flags(gateway: str) -> tuple[str, ...]:
+    """Return flags that block Chromium's connections to all hosts except the gateway.
+
+    Otherwise, Chromium contacts Google's servers at every start for updates, time and accounts, in spite of ``FLAGS``.
+    The block does not apply to connections through a proxy, because the proxy resolves the host names. So Chromium
+    ignores the proxy if the gateway is on this machine.
+    """
+    host = urlsplit(gateway).hostname or ""
+    direct = ("--no-proxy-server",) if is_this_machine(gateway) else ()
+    return (f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}", *direct)
+
+
+def _sandbox_flags() -> tuple[str, ...]:
+    # Chromium refuses to start with a sandbox as root.
+    return ("--no-sandbox",) if os.geteuid() == 0 else ()
+
+
+def _create_profile(profile: Path, gateway: str, pages: Sequence[str]) -> None:
+    """Create a profile with a start page that opens these pages of the gateway.
+
+    Of an earlier profile, only the databases of the gateway's page remain.
+    """
+    url = urlsplit(gateway)
+    earlier = profile.with_name(f"{profile.name}.earlier")
+    if profile.exists():
+        shutil.rmtree(earlier, ignore_errors=True)
+        profile.rename(earlier)
+    databases = profile / "Default" / "IndexedDB"
+    databases.mkdir(parents=True, mode=0o700)
+    profile.chmod(0o700)
+    # Chromium names the folders of a page's databases after its origin, with port 0 for the scheme's default.
+    for folder in (earlier / "Default" / "IndexedDB").glob(f"{url.scheme}_{url.hostname}_{url.port or 0}.indexeddb.*"):
+        folder.rename(databases / folder.name)
+    shutil.rmtree(earlier, ignore_errors=True)
+    # Headless Chromium takes only one address. Further tabs get their own windows, so that none is in the background.
+    addresses = json.dumps(pages).replace("<", "\\u003c")
+    script = f"const [first, ...others] = {addresses}; for (const page of others) open(page, '', 'noopener,popup');"
+    write_private(profile / START_PAGE, f"<!doctype html><script>{script} location.replace(first);</script>")

@@ -1,0 +1,382 @@
+"""Run the broker, the five agents and clients on this machine."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import secrets
+import socket
+import sys
+from collections import ChainMap
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from fedbus.agents.runtime.connection import GATEWAY_FILE, InstanceInfo
+from fedbus.agents.runtime.settings import MetricsSettings, check_environment
+from fedbus.agents.runtime.tasks import background
+from fedbus.agents.tools.system import AGENTS
+from fedbus.agents.tools.system.chromium import MOST_TABS, browser_clients
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.launcher import launcher
+from fedbus.agents.tools.system.processes import Command, Supervisor, supervisor
+from fedbus.agents.tools.system.tracing import check_tracing, tracing
+from fedbus.agents.tools.system.user_cache import cache_environment
+from fedbus.bus.broker.cluster import places, store_of
+from fedbus.bus.broker.leaf import hub_url
+from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.server import EmbeddedServer, Member, check_port_free, embedded_server
+from fedbus.bus.broker.stream_setup import update_streams
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.payload import SITE
+
+GATEWAY_READY_S = 60.0
+"""Seconds in which the gateway must start. Importing its modules takes about one, and much longer on a busy machine."""
+BROKER_PAUSE_S = 0.5
+"""Seconds before a broker that exited is restarted, so that repeated exits do not keep a CPU busy."""
+BROKER_READY_S = 20.0
+"""Seconds in which a started broker must answer. The members of a cluster elect a leader first."""
+log = logging.getLogger(__name__)
+
+
+class GatewayNotReadyError(FedbusError):
+    """The gateway did not start in time."""
+
+    code = "gateway_not_ready"
+
+
+@dataclass
+class System:
+    """A running fedbus and its processes.
+
+    Attributes:
+        connection: addresses and logins of its broker and its gateway.
+        processes: the supervisor of its agents and clients.
+        store: folder for everything that must survive a restart.
+        logs: folder for the logs of the processes.
+        environment: variables for all agents. A change takes effect when an agent is restarted.
+        metrics_port: port on which the first agent serves its metrics. The other agents use the ports after it, in the
+            order of ``agents``. 0 picks free ports, ``None`` serves no metrics.
+        agents: names of the agents' processes: ``AGENTS``, and ``aggregator-2`` and so on with several aggregators.
+        role: role with which all agents log in at the broker. If it is empty, each agent logs in with its own role.
+    """
+
+    connection: InstanceInfo
+    processes: Supervisor
+    store: Path
+    logs: Path
+    environment: dict[str, str]
+    metrics_port: int | None = None
+    agents: Sequence[str] = AGENTS
+    role: str = ""
+
+    def agent(self, name: str) -> Command:
+        """Return the command for one of the ``agents``."""
+        role = role_of(name)
+        argv = (sys.executable, "-P", "-m", f"fedbus.agents.{role}")
+        # A ChainMap refers to `self.environment`, so a restarted agent gets variables set after its first start.
+        environment = ChainMap(
+            self.connection.env(self.role or role), {"FEDBUS_METRICS_PORT": self._port_of(name)}, self.environment
+        )
+        return Command(name, argv, self.logs / f"{name}.log", environment)
+
+    def _port_of(self, name: str) -> str:
+        if not self.metrics_port:
+            # An empty value hides the variable that this process inherited, because agents cannot share a port.
+            return "" if self.metrics_port is None else "0"
+        return str(self.metrics_port + self.agents.index(name))
+
+    async def find_gateway(self) -> None:
+        """Wait until the gateway listens, and set its URL in ``connection``.
+
+        Raises:
+            GatewayNotReadyError: the gateway did not start within ``GATEWAY_READY_S``.
+        """
+        url = await _gateway_url(self.store / GATEWAY_FILE, self.logs)
+        # A restarted gateway must use the same port, because its clients reconnect there.
+        self.environment["FEDBUS_GATEWAY_PORT"] = url.rsplit(":", 1)[1]
+        self.connection = self.connection.model_copy(update={"gateway_url": url})
+
+    def start_clients(self, mix: ClientMix, *, threads: int | None = None, needed: bool = True) -> None:
+        """Start clients that train for the gateway until the system stops.
+
+        Args:
+            mix: how many browser and native clients to start.
+            threads: threads per client; see ``client_commands``.
+            needed: stop the system when all clients have failed. Otherwise it keeps serving other clients.
+        """
+        self.processes.needs_clients = needed
+        for command in client_commands(mix, self.connection, store=self.store, logs=self.logs, threads=threads):
+            self.processes.start(command)
+
+
+def gateway_environment(store: Path, host: str, port: int) -> dict[str, str]:
+    """Return a gateway's environment variables for its address and its files in ``store``.
+
+    This deletes the file with the previous gateway's URL. Call it only while a broker of this process runs, because the
+    broker locks its folder in ``store``. Otherwise, the file and the port may belong to another instance of fedbus.
+
+    Raises:
+        PortTakenError: another process listens on the port.
+        HostUnusableError: ``host`` is not an address of this machine, and ``port`` is not 0.
+    """
+    if port:
+        check_port_free(host, port, hint="choose another port with --port, or --port 0 for a free one")
+    port = port or _previous_port(store, host)
+    (store / GATEWAY_FILE).unlink(missing_ok=True)
+    return {
+        "FEDBUS_GATEWAY_HOST": host,
+        "FEDBUS_GATEWAY_PORT": str(port),
+        "FEDBUS_GATEWAY_URL_FILE": str((store / GATEWAY_FILE).absolute()),
+        "FEDBUS_GATEWAY_SPOOL_DIR": str((store / "spool").absolute()),
+        "FEDBUS_GATEWAY_DATA_DIR": str((store / "data").absolute()),
+    }
+
+
+def _previous_port(store: Path, host: str) -> int:
+    """Return the port of the store's previous gateway if it is free, else 0.
+
+    A browser keeps its stored results for each port, so it would lose them with another one.
+    """
+    try:
+        port = urlsplit((store / GATEWAY_FILE).read_text().strip()).port or 0
+        check_port_free(host, port, hint="")
+    except (OSError, ValueError, FedbusError):
+        return 0
+    return port
+
+
+def role_of(name: str) -> str:
+    """Return the role of an agent's process, such as ``aggregator`` for ``aggregator-2``."""
+    return name.partition("-")[0]
+
+
+def metrics_host() -> str:
+    """Return the address on which agents that this process starts serve their metrics."""
+    return MetricsSettings().host
+
+
+def client_commands(
+    mix: ClientMix,
+    connection: InstanceInfo,
+    *,
+    store: Path,
+    logs: Path,
+    threads: int | None = None,
+    prefix: str = "",
+    engine: str = "",
+    synthetic: bool = False,
+) -> list[Command]:
+    """Return the commands of the clients of ``mix``, named ``browser-1``, ``native-1`` and so on.
+
+    Browser clients are tabs of one browser, so that each finds what the others have computed with frozen layers.
+
+    Args:
+        mix: how many browser and native clients to start.
+        connection: how to reach the gateway.
+        store: folder for the browsers' profiles and for caches.
+        logs: folder for the clients' logs.
+        threads: threads per client. By default, a single browser client measures which number is fastest, and all other
+            clients use one thread.
+        prefix: put before each client's name.
+        engine: name of the training engine. By default, each client chooses one.
+        synthetic: native clients answer at once without training, for load tests.
+
+    Raises:
+        ChromiumMissingError, ChromiumUnusableError: ``mix`` has browser clients, but this machine cannot run them.
+    """
+    commands = []
+    is_single = mix.browser + mix.native == 1
+    tabs = [f"{prefix}browser-{index}" for index in range(1, mix.browser + 1)]
+    for names in (tabs[at : at + MOST_TABS] for at in range(0, len(tabs), MOST_TABS)):
+        commands.append(
+            browser_clients(
+                names,
+                connection.gateway_url,
+                connection.join_token,
+                profile=(store / "browsers" / names[0]).absolute(),
+                log_path=logs / f"{names[0]}.log",
+                threads=threads or (None if is_single else 1),
+                engine=engine,
+            )
+        )
+    environment = connection.env() | cache_environment(store)
+    for index in range(1, mix.native + 1):
+        name = f"{prefix}native-{index}"
+        argv = [sys.executable, "-P", "-m", "fedbus.agents.client", "--gateway", connection.gateway_url, "--name", name]
+        argv += ["--threads", str(threads or 1), *(["--synthetic"] if synthetic else [])]
+        argv += ["--engine", engine] if engine else []
+        commands.append(Command(name, argv, logs / f"{name}.log", environment, is_client=True))
+    return commands
+
+
+async def make_streams(connection: InstanceInfo, *, replicas: int | None = None) -> None:
+    """Create the broker's streams by connecting as operator. Agents may not create them, and wait until they exist.
+
+    Args:
+        connection: how to reach the broker.
+        replicas: number of brokers that store each stream. ``FEDBUS_REPLICAS`` overrides it.
+
+    Raises:
+        BrokerUnavailableError: the broker did not answer within ``BROKER_READY_S``.
+    """
+    settings = connection.settings()
+    settings = settings.model_copy(update={"replicas": settings.replicas or replicas})
+    await update_streams(settings, wait_s=BROKER_READY_S)
+
+
+@contextlib.asynccontextmanager
+async def running_system(
+    store: Path,
+    logs: Path,
+    *,
+    nats_port: int = 0,
+    gateway_port: int,
+    host: str = "127.0.0.1",
+    agreed: InstanceInfo | None = None,
+    metrics_port: int | None = None,
+    cluster: int = 1,
+    sites_port: int | None = None,
+    aggregators: int = 1,
+) -> AsyncIterator[System]:
+    """Run the broker and the agents as child processes until the block ends.
+
+    Args:
+        store: folder for everything that must survive a restart.
+        logs: folder for the logs of the processes.
+        nats_port: port of the broker; 0 picks a free port.
+        gateway_port: port of the gateway; 0 picks a free port, if possible the one of the previous start.
+        host: address on which the gateway listens.
+        agreed: connection data of an earlier start, whose broker passwords and client token are used again. Without it,
+            new ones are generated. The variable ``FEDBUS_GATEWAY_JOIN_TOKEN`` overrides the token.
+        metrics_port: see ``System``.
+        cluster: number of brokers. Each stores every stream, unless ``FEDBUS_REPLICAS`` sets another number of copies.
+            The first broker uses ``nats_port``, and the others use the ports after it.
+        sites_port: port on ``host`` where brokers of edge sites may connect to the first broker. The other brokers of a
+            cluster use the ports after it. Without it, no edge site can connect.
+        aggregators: number of aggregators, which split the work of large rounds.
+
+    Raises:
+        SettingsError: an environment variable has a value that an agent cannot use.
+        PackageMissingError: a trace collector is configured, but the package that sends traces is not installed.
+        StoreLockedError: another instance of fedbus uses the store.
+        PortTakenError: another process listens on a port.
+        HostUnusableError: ``host`` is not an address of this machine, and ``gateway_port`` is not 0.
+        ServerStartError: the broker cannot start.
+        BrokerUnavailableError: the broker has started, but does not answer.
+        GatewayNotReadyError: the gateway did not start in time.
+        ProcessFailedError: an agent exits soon after every start, or all clients do; see ``System.start_clients``.
+    """
+    check_environment()
+    is_traced = check_tracing()
+    names = (*AGENTS, *(f"aggregator-{number}" for number in range(2, aggregators + 1)))
+    store.mkdir(parents=True, exist_ok=True)
+    join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or (agreed and agreed.join_token)
+    join_token = join_token or secrets.token_urlsafe(16)
+    passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
+    sites = None if sites_port is None else (host, sites_port)
+    async with (
+        launcher() as children,
+        _running_brokers(store / "nats", nats_port, passwords, cluster, sites) as nats_url,
+    ):
+        environment = gateway_environment(store, host, gateway_port)
+        if metrics_port:
+            for index in range(len(names)):
+                hint = f"choose another --metrics-port; it needs {len(names)} free ports in a row"
+                check_port_free(metrics_host(), metrics_port + index, hint=hint)
+        connection = InstanceInfo(nats_url=nats_url, passwords=passwords, join_token=join_token)
+        await make_streams(connection, replicas=cluster if cluster > 1 else None)
+        async with supervisor(children) as processes:
+            system = System(connection, processes, store, logs, environment, metrics_port, names)
+            # Start in reverse order: the gateway is the last of ``AGENTS``, and clients wait for it.
+            for name in reversed(names):
+                processes.start(system.agent(name))
+            if is_traced:
+                processes.start(tracing(connection, logs))
+            await system.find_gateway()
+            system.connection = system.connection.model_copy(update={"hub": _hub_addresses(connection, sites, cluster)})
+            yield system
+
+
+def _hub_addresses(connection: InstanceInfo, sites: tuple[str, int] | None, cluster: int) -> str:
+    """Return the URLs, with login, to which the brokers of edge sites connect. Return an empty string without sites."""
+    if sites is None:
+        return ""
+    host = socket.gethostname() if sites[0] in ("0.0.0.0", "::") else sites[0]
+    return ",".join(hub_url(host, sites[1] + index, connection.passwords[SITE]) for index in range(cluster))
+
+
+@contextlib.asynccontextmanager
+async def _running_brokers(
+    store: Path, port: int, passwords: Mapping[str, str], cluster: int, sites: tuple[str, int] | None
+) -> AsyncIterator[str]:
+    """Run one broker or a cluster, restart brokers that exit, and yield their URLs for agents and commands."""
+    async with contextlib.AsyncExitStack() as stack:
+        urls = []
+        for index, member in enumerate(places(cluster)):
+            ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
+            broker_port = port and port + index
+            sites_address = sites and (sites[0], sites[1] + index)
+            running = keep_broker(store_of(store, member), broker_port, passwords, ready, member, sites=sites_address)
+            await stack.enter_async_context(background(running))
+            urls.append((await ready).url)
+        yield ",".join(urls)
+
+
+async def keep_broker(
+    store: Path,
+    port: int,
+    passwords: Mapping[str, str],
+    ready: asyncio.Future[EmbeddedServer],
+    member: Member | None = None,
+    *,
+    sites: tuple[str, int] | None = None,
+    hubs: Sequence[str] = (),
+) -> None:
+    """Run a broker, and restart it on the same port when it exits.
+
+    Args:
+        store: folder for the broker's data.
+        port: port for agents and commands; 0 picks a free port.
+        passwords: a password for each role.
+        ready: gets the broker when it has started for the first time. If this first start fails, ``ready`` gets the
+            error, and the function returns.
+        member: the broker's settings in a cluster.
+        sites: address and port where brokers of edge sites may connect.
+        hubs: URLs of the hub's brokers, if this broker belongs to an edge site.
+
+    Raises:
+        FedbusError: the broker could not be restarted.
+    """
+    while True:
+        try:
+            async with embedded_server(
+                store, port=port, passwords=passwords, member=member, sites=sites, hubs=hubs
+            ) as server:
+                port = server.port
+                if not ready.done():
+                    ready.set_result(server)
+                code = await server.wait()
+        except FedbusError as error:
+            if ready.done():
+                raise
+            ready.set_exception(error)
+            return
+        log.warning("the broker exited with code %s; restarting it", code)
+        await asyncio.sleep(BROKER_PAUSE_S)
+
+
+async def _gateway_url(url_file: Path, logs: Path) -> str:
+    try:
+        async with asyncio.timeout(GATEWAY_READY_S):
+            # The gateway is another process and reports its URL in a file, so there is no event to wait for.
+            while not url_file.exists():  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+            return url_file.read_text().strip()
+    except TimeoutError:
+        raise GatewayNotReadyError(
+            f"the gateway did not start within {GATEWAY_READY_S:g} s", hint=f"see {logs / 'gateway.log'}"
+        ) from None

@@ -1,0 +1,42 @@
+"""A report lists worsened classes as clearly as improved ones."""
+
+from __future__ import annotations
+
+import pytest
+
+from fedbus.agents.tools.analysis.report.changes import both_sides, in_points, sides_in_a_line
+from fedbus.agents.tools.analysis.report.model import ClassReport
+
+
+def classes_of(**changes: int | None) -> list[ClassReport]:
+    """Return classes whose accuracy changes from 50 % by these percentage points, or ``None`` for no examples."""
+    return [
+        ClassReport(name=name, images=0, base=None, final=None)
+        if points is None
+        else ClassReport(name=name, images=100, base=0.5, final=(50 + points) / 100)
+        for name, points in changes.items()
+    ]
+
+
+def test_both_sides_are_sorted_by_change_without_unchanged_classes() -> None:
+    sides = both_sides(classes_of(coat=0, boot=-5, bag=40, hat=None, sandal=-14, sneaker=50))
+    assert [change.name for change in sides.better] == ["sneaker", "bag"]
+    assert [change.name for change in sides.worse] == ["sandal", "boot"]
+
+
+@pytest.mark.parametrize(
+    ("changed", "line"),
+    [
+        ({"sneaker": 50, "bag": 40, "sandal": -14}, "better: sneaker +50, bag +40; worse: sandal -14"),
+        ({"a": 3, "b": 2, "c": 1, "d": -1, "e": -2, "f": -3}, "better: a +3, b +2, 1 more; worse: f -3, e -2, 1 more"),
+        ({"bag": 40}, "better: bag +40; worse: none"),
+        ({"bag": 0}, "better: none; worse: none"),
+        ({"tench, Tinca tinca": -2, ",": 1}, 'better: "," +1; worse: tench -2'),
+    ],
+)
+def test_a_line_names_the_largest_changes_of_both_sides(changed: dict[str, int], line: str) -> None:
+    assert sides_in_a_line(classes_of(**changed)) == f"accuracy by class (points), {line}"
+
+
+def test_a_change_of_less_than_one_point_is_not_rounded_to_zero() -> None:
+    assert [in_points(points) for points in (-0.04, -0.5, -1.0, -13.6, 99.5)] == ["-0.04", "-0.5", "-1", "-14", "+100"]

@@ -1,0 +1,15 @@
+"""The table of a run's rounds."""
+
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.tools.analysis.tables import round_rows, table_of
+from fedbus.agents.tools.exports.exporter import round_metrics
+
+
+def test_a_round_has_the_accuracy_of_its_base_model_on_the_users_own_examples(recorded_run):
+    view = RunView(recorded_run.run)
+    for stored in recorded_run.events:
+        view.fold(stored)
+    table = table_of(view, "rounds")
+    assert [*table.columns][-1] == "own_accuracy_before"
+    assert [row[-1] for row in table.rows] == [None, 0.4, 0.8]
+    assert [round_metrics(row).get("own_accuracy_before") for row in round_rows(view)] == [None, 0.4, 0.8]

@@ -1,0 +1,38 @@
+"""The option --attack, and how fedbus watch shows an attack."""
+
+from __future__ import annotations
+
+import pytest
+import typer
+
+from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.tools.cli.event_lines import attack_text, detailed_line, log_line
+from fedbus.agents.tools.cli.run_config_options import parse_attack
+from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
+
+
+def test_the_option_takes_a_kind_and_settings() -> None:
+    assert parse_attack("noise,users=0.3") == AttackSpec(kind="noise", users=0.3)
+    assert parse_attack("none") is None
+    with pytest.raises(typer.BadParameter, match="no setting power"):
+        parse_attack("noise,power=3")
+
+
+def test_hostile_users_are_marked() -> None:
+    attacked = config(users=9).model_copy(update={"attack": AttackSpec(kind="sign-flip")})
+    started = run_started(attacked).model_copy(update={"attackers": tuple(f"u{index}" for index in range(6))})
+    assert attack_text(started) == "sign-flip by 6 hostile users: u0, u1, u2, u3, u4, …"
+    assert attack_text(run_started(config())) == ""
+    stream, view = Stream(), RunView(RUN)
+    lines = []
+    for data in (started, RoundStarted(run=RUN, round=1), planned(2, 2), assigned("u0"), assigned("u8")):
+        stored = stream.add(data)
+        view.fold(stored)
+        lines.append(log_line(stored, view))
+    assert lines[0] == "run run: 9 users, 1 round, seed 0; sign-flip by 6 hostile users: u0, u1, u2, u3, u4, …"
+    for user, name in (("u0", "u0 (hostile)"), ("u8", "u8")):
+        stored = stream.add(submitted(user))
+        view.fold(stored)
+        assert f": {name} by " in (detailed_line(stored, view) or "")
