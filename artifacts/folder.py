@@ -5,7 +5,6 @@ A *role*, such as ``predict``, is the key of a file in the manifest.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import shutil
@@ -17,7 +16,7 @@ from pathlib import Path
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, ArtifactFile, describe_file
-from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.files import try_lock, write_atomically
 from fedbus.bus.process.outputs import NOTHING, check_output
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
@@ -113,7 +112,7 @@ def _locked(directory: Path) -> Iterator[None]:
     """Let only one build at a time read or exchange the files of a folder."""
     handle, deadline = os.open(directory, os.O_RDONLY), time.monotonic() + _LOCK_WAIT_S
     try:
-        while _is_taken(handle):
+        while not try_lock(handle):
             if time.monotonic() > deadline:
                 raise ExportError(
                     f"another build has locked {directory} for {_LOCK_WAIT_S} s", hint="end it, or name another folder"
@@ -122,15 +121,6 @@ def _locked(directory: Path) -> Iterator[None]:
         yield
     finally:
         os.close(handle)
-
-
-def _is_taken(handle: int) -> bool:
-    """Try to lock a folder, and return whether another build has the lock. Some file systems have no locks."""
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as error:
-        return isinstance(error, BlockingIOError)
-    return False
 
 
 def _built_files(directory: Path) -> set[str]:

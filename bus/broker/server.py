@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ctypes
-import fcntl
 import json
 import os
 import re
@@ -25,7 +24,7 @@ from fedbus.bus.broker.leaf import DOMAIN, hub_config, site_config
 from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import ServerStartError, StoreLockedError
-from fedbus.bus.process.files import remove_half_written, write_private
+from fedbus.bus.process.files import remove_half_written, try_lock, write_private
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.process.listen_errors import cannot_listen
 from fedbus.bus.schemas.payload import OPERATOR
@@ -190,7 +189,7 @@ async def _locked(store: Path) -> AsyncIterator[int]:
     lock = os.open(store / "lock", os.O_RDWR | os.O_CREAT, 0o600)
     try:
         for _ in range(int(LOCK_S / _POLL_S)):
-            if _try_lock(lock):
+            if try_lock(lock, required=True):
                 break
             await asyncio.sleep(_POLL_S)
         else:
@@ -205,14 +204,6 @@ async def _locked(store: Path) -> AsyncIterator[int]:
         yield lock
     finally:
         os.close(lock)
-
-
-def _try_lock(lock: int) -> bool:
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
 
 
 def check_port_free(host: str, port: int, *, hint: str) -> None:

@@ -1,8 +1,10 @@
-"""Atomic file writes, private files, and file digests."""
+"""Atomic file writes, private files, file locks, and file digests."""
 
 from __future__ import annotations
 
 import contextlib
+import errno
+import fcntl
 import hashlib
 import os
 import re
@@ -57,6 +59,34 @@ def write_private(path: Path, text: str) -> None:
     with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
         file.write(text)
     os.replace(temporary, path)
+
+
+def try_lock(handle: int, *, byte: int | None = None, required: bool = False) -> bool:
+    """Lock an open file or folder without waiting, and return False if another process has the lock.
+
+    The kernel releases the lock when the handle is closed or the process ends, however it ends.
+
+    Args:
+        byte: lock only the byte at this position, so that one file can hold many locks.
+        required: raise OSError on a file system without locks. By default, every process gets the lock there.
+    """
+    try:
+        if byte is None:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        else:
+            fcntl.lockf(handle, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, byte)
+    except OSError as error:
+        if error.errno in (errno.EACCES, errno.EAGAIN):
+            return False
+        if required:
+            raise
+    return True
+
+
+def unlock_byte(handle: int, byte: int) -> None:
+    """Release a byte that ``try_lock`` has locked."""
+    with contextlib.suppress(OSError):
+        fcntl.lockf(handle, fcntl.LOCK_UN, 1, byte)
 
 
 def remove_half_written(folder: Path) -> None:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import logging
 import os
 import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+
+from fedbus.bus.process.files import try_lock
 
 log = logging.getLogger(__name__)
 _PREFIX = "fedbus-tmp-"
@@ -23,12 +24,18 @@ def temporary_folder(purpose: str) -> Iterator[Path]:
     next call of this function in any process deletes folders without a lock.
     """
     remove_left_behind()
-    folder, lock = _locked_folder(purpose)
-    try:
-        yield folder
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
-        os.close(lock)
+    while True:
+        folder = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{purpose}-"))
+        with contextlib.ExitStack() as stack:
+            # Before the folder is locked, another process may delete it as a leftover.
+            try:
+                is_locked = stack.enter_context(_locked(folder))
+            except FileNotFoundError:
+                continue
+            if is_locked and folder.exists():
+                stack.callback(shutil.rmtree, folder, ignore_errors=True)
+                yield folder
+                return
 
 
 def remove_left_behind() -> int:
@@ -39,39 +46,20 @@ def remove_left_behind() -> int:
             # A folder of another account is not opened, and a link is not followed.
             if folder.lstat().st_uid != os.getuid():
                 continue
-            lock = _try_lock(folder)
-            if lock is None:
-                continue
-            try:
-                shutil.rmtree(folder, ignore_errors=True)
-            finally:
-                os.close(lock)
-            removed += 1
+            with _locked(folder, required=True) as has_ended:
+                if has_ended:
+                    shutil.rmtree(folder, ignore_errors=True)
+                    removed += 1
     if removed:
         log.info("removed %d temporary folders of processes that have ended", removed)
     return removed
 
 
-def _locked_folder(purpose: str) -> tuple[Path, int]:
-    while True:
-        folder = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{purpose}-"))
-        lock = _try_lock(folder)
-        # Before the folder was locked, another process may have deleted it as a leftover.
-        if lock is not None and folder.exists():
-            return folder, lock
-        if lock is not None:
-            os.close(lock)
-
-
-def _try_lock(folder: Path) -> int | None:
-    """Lock a folder and return the file descriptor; ``None`` if its owner is running, or if it is missing or a link."""
+@contextlib.contextmanager
+def _locked(folder: Path, *, required: bool = False) -> Iterator[bool]:
+    """Try to lock a folder for the block, and yield whether that worked. Raise OSError if it is missing or a link."""
+    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
-        lock = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
-    except OSError:
-        return None
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
-        os.close(lock)
-        return None
-    return lock
+        yield try_lock(handle, required=required)
+    finally:
+        os.close(handle)

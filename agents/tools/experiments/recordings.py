@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import errno
-import fcntl
 import re
 from pathlib import Path
 
@@ -11,6 +9,7 @@ from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.user_accuracies import users_file
 from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.process.files import try_lock, unlock_byte
 
 ENDING = ".jsonl.gz"
 CLAIMS = ".claims"
@@ -80,18 +79,11 @@ class Claims:
 
     def take(self, run: PlannedRun) -> bool:
         """Claim a run, unless another process has it. On a file system without locks, each process gets each run."""
-        return self._lock(run, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return try_lock(self._file.fileno(), byte=int(run.digest[:DIGITS], 16))
 
     def release(self, run: PlannedRun) -> None:
         """Let other processes claim a run."""
-        self._lock(run, fcntl.LOCK_UN)
-
-    def _lock(self, run: PlannedRun, operation: int) -> bool:
-        try:
-            fcntl.lockf(self._file, operation, 1, int(run.digest[:DIGITS], 16))
-        except OSError as error:
-            return error.errno not in (errno.EACCES, errno.EAGAIN)
-        return True
+        unlock_byte(self._file.fileno(), int(run.digest[:DIGITS], 16))
 
 
 def _by_age(folder: Path, digest: str = "") -> list[Path]:
