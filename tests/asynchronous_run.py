@@ -13,7 +13,6 @@ from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, PublishEvent
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.router import RoundRouter
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
@@ -24,6 +23,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
 )
 from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

@@ -27,12 +27,20 @@ from fedbus.agents.gateway.hub import Hub
 from fedbus.agents.gateway.request_body import Body, OrderError, read_body
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.loopback import is_loopback
-from fedbus.agents.runtime.run_control.form_fields import BEGINS_WITH, MODELS, field_of_model, fields
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
-from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError, find_run
-from fedbus.agents.runtime.run_control.run_models import find_models
+from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError, find_models, find_run
 from fedbus.agents.runtime.run_control.run_setup import RunSources
-from fedbus.agents.runtime.run_control.settings_form import as_command, as_file, fields_for, filled_from, read_form
+from fedbus.agents.runtime.run_control.settings_form import (
+    BEGINS_WITH,
+    MODELS,
+    as_command,
+    as_file,
+    field_of_model,
+    fields,
+    fields_for,
+    filled_from,
+    read_form,
+)
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

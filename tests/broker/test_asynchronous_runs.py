@@ -9,7 +9,6 @@ import pytest
 import pytest_asyncio
 
 from fedbus.agents.aggregator import service as aggregator
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundClosed,
@@ -18,6 +17,7 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     TaskAssigned,
 )
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.event_log_checks import rounds_of
 from fedbus.agents.tools.analysis.replay import replay_run

@@ -14,7 +14,7 @@ import nats.js.errors
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished, UpdateSubmitted
-from fedbus.agents.core.schemas.site_users import SiteUsers
+from fedbus.agents.core.schemas.run_dataset import SiteUsers
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run

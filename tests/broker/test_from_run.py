@@ -12,7 +12,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.runtime.run_control.run_models import BEST
+from fedbus.agents.runtime.run_control.run_lookup import BEST
 from fedbus.agents.runtime.run_control.run_setup import DataForModel, DataMismatchError
 from fedbus.bus.client import Bus
 from fedbus.data.standardisation import Scaling

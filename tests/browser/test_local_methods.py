@@ -18,8 +18,7 @@ from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import EngineTrainer, Finished, Progress
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
-from fedbus.agents.core.schemas.local_training import StragglerSpec
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from tests.chaos.system import complete, small
 
 CRASHES = ("dispatcher.task.assigned:2", "aggregator.round.closed:3", "gateway.submitted:4", "client.update_sent")

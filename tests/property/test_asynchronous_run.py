@@ -7,8 +7,8 @@ from collections import Counter
 import hypothesis.strategies as st
 from hypothesis import given, settings
 
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RunFinished, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import replay_run
 from tests.asynchronous_run import Aggregator, World, simulate

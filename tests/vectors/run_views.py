@@ -14,7 +14,6 @@ from datetime import UTC, timedelta
 from typing import Any
 
 from fedbus.agents.core.rounds.state import attempt_of
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.core.schemas.engine_kinds import kind_of
 from fedbus.agents.core.schemas.events import (
     DroppedImage,
@@ -32,6 +31,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.views.as_json import run_json
 from fedbus.agents.core.views.pace import time_left
 from fedbus.agents.core.views.run import RunView

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 
 from fedbus.agents.core.client_protocol.messages import Hello
-from fedbus.agents.core.rounds.method_checks import uses_methods
+from fedbus.agents.core.rounds.settings import uses_methods
 from fedbus.agents.core.schemas.run_config import RunConfig
 
 _BROWSER = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")

@@ -34,8 +34,7 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     TaskAssigned,
 )
-from fedbus.agents.core.schemas.local_training import LocalMethods
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig, TaskSpec
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig, TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 
 
 def staleness_factor(spec: AsynchronousSpec | None, staleness: int) -> np.float32 | None:

@@ -8,8 +8,7 @@ from __future__ import annotations
 import numpy as np
 
 from fedbus.agents.core.rounds.user_selection import derived_seed
-from fedbus.agents.core.schemas.local_training import StragglerSpec
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 
 
 def without_dropped(config: RunConfig, users: tuple[str, ...], number: int) -> tuple[str, ...]:

@@ -10,11 +10,101 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 from pydantic import BaseModel, BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackSpec
-from fedbus.agents.core.schemas.local_training import LocalMethods, StragglerSpec
 from fedbus.bus.schemas.references import BULK, Document
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Ref, RoundNumber
+
+MAX_STALENESS = 10
+"""Models. An update that is 10 models old still counts for 30 % with the default exponent."""
+
+
+class AsynchronousSpec(Frozen):
+    """When an asynchronous run makes a new model, and how much old updates count.
+
+    Source: Nguyen et al., Federated Learning with Buffered Asynchronous Aggregation (2022, arXiv 2106.06639), known as
+    FedBuff. A run with only ``period_s`` is also called semi-synchronous.
+
+    The staleness of an update is the number of models that were published since the one that it was trained from.
+    """
+
+    buffer: int | None = Field(
+        default=None, ge=1, le=100_000, description="number of updates that make a new model; null: no such number"
+    )
+    period_s: float | None = Field(
+        default=None,
+        gt=0,
+        le=86_400,
+        description="seconds after which a new model is made from the updates so far, or from the next one if there "
+        "are none; null: no such time",
+    )
+    staleness_exponent: float = Field(
+        default=0.5,
+        ge=0,
+        le=10,
+        description="the values of an update with staleness t are multiplied by (1 + t) to the power of minus this",
+    )
+    max_staleness: int = Field(
+        default=MAX_STALENESS, ge=0, le=10_000, description="largest staleness of an update; older ones are rejected"
+    )
+
+
+def _is_unset(value: object) -> bool:
+    """Return whether a setting has its default. It is then left out of the JSON, so that old digests stay the same."""
+    return not value
+
+
+class LocalMethods(Frozen):
+    """Changes to the steps of a client's SGD, which ``agents/core/learning/local_steps.py`` computes.
+
+    They need artifacts whose optimizer is SGD, because they are applied to the parameters between two steps.
+    """
+
+    momentum: float = Field(default=0.0, ge=0, lt=1, description="momentum of the clients' SGD", exclude_if=_is_unset)
+    weight_decay: float = Field(
+        default=0.0, ge=0, le=1, description="weight decay (L2 penalty) of the clients' SGD", exclude_if=_is_unset
+    )
+    proximal: float = Field(
+        default=0.0,
+        ge=0,
+        le=1_000,
+        description="strength of FedProx's proximal term, which keeps a client near the model that the round starts "
+        "from (Li et al. 2020, arXiv 1812.06127)",
+        exclude_if=_is_unset,
+    )
+    personal: Annotated[tuple[str, ...], Field(max_length=64)] = Field(
+        default=(),
+        description="trained parameters whose names begin with one of these stay with their user and are not averaged, "
+        "as in FedPer (Arivazhagan et al. 2019, arXiv 1912.00818)",
+        exclude_if=_is_unset,
+    )
+    ditto: float = Field(
+        default=0.0,
+        ge=0,
+        le=1_000,
+        description="each user also trains a personal model, which this term keeps near the round's model, as in Ditto "
+        "(Li et al. 2021, arXiv 2012.04221); 0: no personal model",
+        exclude_if=_is_unset,
+    )
+
+    @property
+    def has_personal_models(self) -> bool:
+        """Whether each user has a personal model, or personal layers."""
+        return bool(self.personal) or self.ditto > 0
+
+
+class StragglerSpec(Frozen):
+    """Slow clients that finish only a part of their epochs, as in the experiments of FedProx.
+
+    Source: Li et al., Federated Optimization in Heterogeneous Networks (2020, arXiv 1812.06127), section 5.2.
+    """
+
+    fraction: float = Field(gt=0, le=1, description="fraction of each round's users that are stragglers, at random")
+    drop: bool = Field(
+        default=False,
+        description="true: stragglers get no task, as if the server dropped their updates; false: each trains a random "
+        "number of epochs, at least 1 and fewer than the run's",
+    )
+
 
 DEFAULT_STRATEGY = "fedavg"
 DEFAULT_KIND = "image-classification"

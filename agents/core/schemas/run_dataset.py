@@ -1,4 +1,6 @@
-"""The dataset of a run: its users, and references to their examples and to the held-out ones.
+"""The users of a run or of an edge site, with references to their examples and to the held-out ones.
+
+An edge site is a location that keeps its own data and takes part in the runs of the main fedbus, the hub.
 
 A ``Ref`` refers to an object in the object store or at an edge site. ``BULK`` marks references to large data such as
 examples, which recordings omit by default.
@@ -9,7 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Annotated
 
-from pydantic import Field, field_validator
+from pydantic import Field, StringConstraints, field_validator
 
 from fedbus.bus.schemas.references import BULK
 from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin
@@ -86,3 +88,26 @@ class RunDataset(Frozen):
         if repeated:
             raise ValueError(f"user {repeated[0]} is named more than once")
         return users
+
+
+SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}$")]
+"""At most 40 characters, because it is part of the names of users and of broker consumers, whose length is limited."""
+
+
+class SiteUsers(Frozen):
+    """Content of ``site.json``. The hub's operator needs this file to start runs with the site's users."""
+
+    site: SiteName = Field(description="name of the site")
+    form: str = Field(max_length=100, description="type and shape of an example, which the model has to match")
+    classes: tuple[ClassName, ...] = Field(
+        min_length=2, max_length=10_000, description="class names, in the order of the class indices"
+    )
+    users: tuple[UserShard, ...] = Field(min_length=1, max_length=100_000, description="the users and their examples")
+    scaling: Scaling | None = Field(
+        default=None, description="mean and standard deviation by which the vectors were standardised"
+    )
+    table: TableSchema | None = Field(
+        default=None,
+        description="schema of the table from which the vectors were made",
+        exclude_if=lambda table: table is None,
+    )

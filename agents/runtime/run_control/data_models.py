@@ -7,7 +7,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.rounds.method_checks import check_methods
+from fedbus.agents.core.rounds.settings import check_methods
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS

@@ -1,4 +1,8 @@
-"""Prepare a run that starts from a model of an earlier run, with its artifacts, data and settings."""
+"""Prepare a run that starts from a model of an earlier run, with its artifacts, data and settings.
+
+A successor (``fedbus run start --from``) takes only the model, and begins like any new run. A fork (``fedbus fork``)
+also continues the seeds, the learning rate, and the states of the server and of the users.
+"""
 
 from __future__ import annotations
 
@@ -8,18 +12,37 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.rounds.settings import check_settings
-from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.rounds.user_states import UserStates
+from fedbus.agents.core.schemas.events import (
+    ForkedFrom,
+    ModelPublished,
+    RoundClosed,
+    RoundPlanned,
+    RunStarted,
+    UpdateRejected,
+    UpdateSubmitted,
+)
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.metric import metric_in
-from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, config_names, objects_of, run_of
-from fedbus.agents.runtime.run_control.run_models import RoundChoice, find_models
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources
+from fedbus.agents.runtime.run_control.run_file import (
+    RunFile,
+    RunFileError,
+    RunObjects,
+    config_names,
+    objects_of,
+    run_of,
+)
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
+from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources, with_states
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.recording.files import read_document
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref
 
 PARTITION_SETTINGS = ("users", "images_per_user")
@@ -162,3 +185,122 @@ def _check_changes(started: RunStarted, changes: Mapping[str, Any], *, has_data:
             f"{changed[0]} cannot be changed, because the new run uses the partition of {run}",
             hint="pass --data DATASET to create a new partition",
         )
+
+
+@dataclass(frozen=True)
+class Fork:
+    """A run that continues another one.
+
+    Attributes:
+        successor: the original run and round, and the settings and sources of the new run.
+        states: the states that users had after that round, by user.
+    """
+
+    successor: Successor
+    states: Mapping[str, Ref]
+
+    @property
+    def config(self) -> RunConfig:
+        """The settings of the new run."""
+        return self.successor.file.config
+
+    @property
+    def sources(self) -> RunObjects:
+        """The data and the model of the new run, without ``states``."""
+        assert isinstance(self.successor.file.sources, RunObjects)
+        return self.successor.file.sources
+
+
+async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Mapping[str, Any]) -> Fork:
+    """Return a run that continues another one from a round.
+
+    Without changes, it repeats the rest of the other run.
+
+    Args:
+        started: start event of the other run, which may still be running.
+        choice: the round whose model to continue with: its number, ``best``, or ``None`` for the newest.
+        changes: settings that differ from the other run's, structured like a run file. ``rounds`` counts only the new
+            rounds.
+
+    Raises:
+        ModelUnknownError: the other run has no such model.
+        RunFileError: a setting cannot be changed, or the other run has no further rounds.
+        FedbusError: see ``successor_of``.
+    """
+    changes = config_names(changes)
+    if "sources" in changes:
+        raise RunFileError(
+            f"a fork keeps the data of {started.run}",
+            hint=f"start a new run with other data: fedbus run start --from {started.run} --data DATASET",
+        )
+    successor = await successor_of(bus, started, choice, changes)
+    config, sources, number = successor.file.config, successor.file.sources, successor.round
+    assert isinstance(sources, RunObjects)
+    if config.asynchronous is not None:
+        raise RunFileError(
+            "an asynchronous run cannot be forked, because its rounds share updates",
+            hint=f"start a new run from its model: fedbus run start --from {started.run} --round {number}",
+        )
+    if "rounds" not in changes:
+        if number >= config.rounds:
+            raise RunFileError(f"{started.run} has no round after {number}", hint="say how many to add: --set rounds=5")
+        config = config.model_copy(update={"rounds": config.rounds - number})
+    earlier = started.forked_from
+    origin = ForkedFrom(
+        run=started.run,
+        round=number,
+        earlier_rounds=earlier.earlier_rounds + earlier.round if earlier else 0,
+        server_state=await _server_state(bus, started, number) if config.strategy == started.config.strategy else None,
+    )
+    file = RunFile(config, sources.model_copy(update={"forked_from": origin}))
+    has_states = config.keeps_user_state and _kind_of_state(config) == _kind_of_state(started.config)
+    states = await _user_states(bus, started, number) if has_states else {}
+    return Fork(replace(successor, file=file, warning=""), states)
+
+
+async def stored_sources(objects: Objects, fork: Fork) -> RunObjects:
+    """Return the sources of a forked run, after storing a dataset that has the states of its users."""
+    sources = fork.sources
+    ref = await objects.info(sources.dataset)
+    assert ref is not None, "the original run has the same dataset"
+    dataset = RunDataset.model_validate_json(await objects.get(ref))
+    ref, _ = await with_states(objects, ref, dataset, fork.states)
+    return sources.model_copy(update={"dataset": ref.name})
+
+
+async def _server_state(bus: EventBus, started: RunStarted, number: int) -> Ref | None:
+    """Return the vectors that the strategy kept after a round, such as momenta."""
+    if number == 0:
+        return started.forked_from.server_state if started.forked_from else None
+    async with bus.follow(events_of_type(ModelPublished.TYPE, started.run), live=False) as items:
+        async for item in items:
+            if (
+                isinstance(item, Stored)
+                and isinstance(data := item.event.data, ModelPublished)
+                and data.round == number
+            ):
+                return data.server_state
+    return None
+
+
+async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mapping[str, Ref]:
+    """Return the states that users had after a round, by user."""
+    dataset = await read_document(bus, started.dataset, RunDataset)
+    states = UserStates(are_controls=started.config.strategy == SCAFFOLD)
+    states.begin({user.user: user.state for user in dataset.users if user.state is not None})
+    kinds = (RoundPlanned, UpdateSubmitted, UpdateRejected, RoundClosed)
+    types = [events_of_type(event.TYPE, started.run) for event in kinds]
+    async with bus.follow(types, live=False) as items:
+        async for item in items:
+            if number == 0:
+                break
+            if isinstance(item, Stored):
+                states.fold(item)
+                if isinstance(item.event.data, RoundClosed) and item.event.data.round == number:
+                    break
+    return {user.user: state for user in dataset.users if (state := states.of(user.user)) is not None}
+
+
+def _kind_of_state(config: RunConfig) -> tuple[object, ...]:
+    """Return what decides on the meaning of a user's state."""
+    return config.strategy == SCAFFOLD, config.training.personal, config.training.ditto > 0

@@ -1,15 +1,20 @@
-"""Find a run on the bus and read its events."""
+"""Find a run on the bus, read its events, and select one of its models."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 from difflib import get_close_matches
+from typing import Literal
 
-from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
+from fedbus.agents.core.views.metric import metric_in
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
+from fedbus.bus.schemas.values import Ref
 
 CONNECT_S = 5.0
 """Seconds that a command waits for the broker before it fails."""
@@ -76,3 +81,85 @@ async def events_so_far(bus: EventBus, run: str) -> Sequence[Stored]:
     """Return the stored events of a run, in order."""
     async with bus.follow(events_of(run), live=False) as items:
         return [item async for item in items if isinstance(item, Stored)]
+
+
+BEST: Literal["best"] = "best"
+RoundChoice = int | Literal["best"] | None
+"""The number of a round, ``best``, or ``None`` for the newest. Round 0 is the base model."""
+
+
+class ModelUnknownError(FedbusError):
+    """The run has no model of this round."""
+
+    code = "model_unknown"
+
+
+@dataclass(frozen=True)
+class RunModels:
+    """The models of a run by round, with the scores of the evaluated ones."""
+
+    run: str
+    models: Mapping[int, Ref]
+    scores: Mapping[int, ScoredRound]
+
+    @property
+    def best(self) -> ScoredRound | None:
+        """The round with the best model, or ``None`` if no model was evaluated."""
+        return best_round(scored for number, scored in self.scores.items() if number in self.models)
+
+    def pick(self, choice: RoundChoice) -> int:
+        """Return the number of the chosen round.
+
+        Raises:
+            ModelUnknownError: the run has no such model.
+        """
+        if choice == BEST:
+            if (best := self.best) is None:
+                raise ModelUnknownError(
+                    f"no model of {self.run} has been evaluated yet",
+                    hint=f"choose one of its rounds: {listed(self.models)}",
+                )
+            return best.round
+        number = max(self.models) if choice is None else choice
+        if number not in self.models:
+            raise ModelUnknownError(f"{self.run} has no model of round {number}", hint=f"it has {listed(self.models)}")
+        return number
+
+    def warning(self, number: int) -> str:
+        """Return a warning if round ``number`` is clearly worse than the best one, else an empty string."""
+        scored, best = self.scores.get(number), self.best
+        if scored is None or best is None:
+            return ""
+        if not is_clearly_worse(scored.score, best.score):
+            return ""
+        metric = metric_in(scored.score)
+        return (
+            f"{name_of(number)} has an {metric.name} of {metric.text(scored.score.value)}, and {best.name} "
+            f"{metric.text(best.score.value)}: --round best selects that one"
+        )
+
+
+async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
+    """Return the models that a run has so far. Its base model is round 0."""
+    models, scores = {0: started.base_model}, dict[int, ScoredRound]()
+    types = [events_of_type(event.TYPE, started.run) for event in (ModelPublished, ModelEvaluated)]
+    async with bus.follow(types, live=False) as items:
+        async for item in items:
+            match item.event.data if isinstance(item, Stored) else None:
+                case ModelPublished() as data:
+                    models.setdefault(data.round, data.model)
+                case ModelEvaluated() as data:
+                    for scored in rounds_in(data):
+                        scores.setdefault(scored.round, scored)
+                case _:
+                    pass
+    return RunModels(started.run, models, scores)
+
+
+def listed(models: Collection[int]) -> str:
+    """Format the rounds, such as ``0 (its base), 1 to 10``."""
+    rounds = sorted(set(models) - {0})
+    if not rounds:
+        return "only round 0, the base model"
+    spans = f"{rounds[0]} to {rounds[-1]}" if len(rounds) > 2 and rounds[-1] - rounds[0] == len(rounds) - 1 else ""
+    return f"0 (its base), {spans or ', '.join(map(str, rounds))}"

@@ -13,8 +13,7 @@ from typing import TypeVar
 import numpy as np
 from pydantic import ValidationError
 
-from fedbus.agents.core.rounds.method_checks import check_methods, depends_on_model
-from fedbus.agents.core.rounds.settings import check_settings
+from fedbus.agents.core.rounds.settings import check_methods, check_settings, depends_on_model
 from fedbus.agents.core.schemas.events import ForkedFrom, RunStarted, Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
@@ -29,11 +28,10 @@ from fedbus.agents.runtime.run_control.data_checks import (
     check_labelled,
     check_schema,
 )
-from fedbus.agents.runtime.run_control.forked_dataset import with_states
 from fedbus.agents.runtime.tasks import gather_or_cancel
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.objects.store import SHORT
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_USERS, Ref
@@ -377,3 +375,21 @@ async def _in_parallel(work: Callable[[T], Awaitable[R]], items: Sequence[T]) ->
             return await work(item)
 
     return await gather_or_cancel(map(run, items))
+
+
+async def with_states(
+    objects: Objects, ref: Ref, dataset: RunDataset, states: Mapping[str, Ref]
+) -> tuple[Ref, RunDataset]:
+    """Return the dataset in which users begin with these states, and others without any, and its reference.
+
+    It is stored if it is new.
+
+    Args:
+        ref: the reference to ``dataset``.
+        states: the state of each user who has one.
+    """
+    if all(user.state == states.get(user.user) for user in dataset.users):
+        return ref, dataset
+    users = tuple(user.model_copy(update={"state": states.get(user.user)}) for user in dataset.users)
+    changed = dataset.model_copy(update={"users": users})
+    return await objects.put(changed.model_dump_json().encode(), media_type="application/json"), changed

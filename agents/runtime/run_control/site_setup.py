@@ -12,8 +12,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.schemas.run_dataset import UserShard
-from fedbus.agents.core.schemas.site_users import SiteUsers
+from fedbus.agents.core.schemas.run_dataset import SiteUsers, UserShard
 from fedbus.agents.runtime.location import SITE_FILE, TRUTH_FILE, site_ref
 from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.bus.process.files import write_atomically

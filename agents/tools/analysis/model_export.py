@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.metric import error_text, metric_of
-from fedbus.agents.runtime.run_control.run_models import RoundChoice, find_models
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.inference import inference_model
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest

@@ -9,7 +9,7 @@ from typing import Literal
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.run_models import find_models
+from fedbus.agents.runtime.run_control.run_lookup import find_models
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.weights import whole_model

@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, Update
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
-from fedbus.agents.runtime.run_control.run_models import ModelUnknownError, listed
+from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, listed
 from fedbus.agents.tools.analysis.replay import HeldOut, find_object
 from fedbus.agents.tools.analysis.replay.other_rules import OtherAggregation, aggregate_again
 from fedbus.agents.tools.analysis.replay.outcome import parameters_of

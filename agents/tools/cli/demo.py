@@ -16,8 +16,8 @@ from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.cores import available_cores
-from fedbus.agents.runtime.run_control.model_defaults import demo_strategy
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.agents.runtime.run_control.run_file import demo_strategy
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
 from fedbus.agents.runtime.tasks import background

@@ -14,10 +14,10 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
-from fedbus.agents.runtime.run_control.fork import Fork, fork_of, stored_sources
+from fedbus.agents.runtime.run_control.from_run import Fork, fork_of, stored_sources
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFile
-from fedbus.agents.runtime.run_control.run_models import RoundChoice
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.run_config_options import round_choice
 from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run

@@ -10,7 +10,7 @@ import typer
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
-from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
+from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.tools.analysis.model_export import (
     ExportFormat,
     check_folder,

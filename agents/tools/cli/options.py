@@ -7,9 +7,8 @@ from typing import Annotated, get_args
 
 import typer
 
-from fedbus.agents.core.schemas.asynchronous import MAX_STALENESS
 from fedbus.agents.core.schemas.attacks import AttackKind
-from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, DEFAULT_LABEL_MODEL, MAX_BATCH_SIZE
+from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, DEFAULT_LABEL_MODEL, MAX_BATCH_SIZE, MAX_STALENESS
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.artifacts.manifest import HEAD_EPOCHS

@@ -12,12 +12,12 @@ import typer
 from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.settings import check_settings, with_defaults
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackSpec
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import (
     DEFAULT_STRATEGY,
     LEARNING_RATE_DECAY,
+    AsynchronousSpec,
     LabellingSpec,
     QuorumSpec,
     RunConfig,
@@ -36,9 +36,8 @@ from fedbus.agents.runtime.run_control.data_defaults import (
     users_in,
     without_held_out,
 )
-from fedbus.agents.runtime.run_control.model_defaults import defaults_of, describe_defaults
-from fedbus.agents.runtime.run_control.run_file import config_value, with_absolute_model
-from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
+from fedbus.agents.runtime.run_control.run_file import config_value, defaults_of, describe_defaults, with_absolute_model
+from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.options import DATA, LABEL_MODEL
 from fedbus.agents.tools.cli.progress_bar import stages

@@ -18,8 +18,7 @@ from fedbus.agents.runtime.run_control.data_models import read_run_with_model
 from fedbus.agents.runtime.run_control.from_run import Successor, successor_of
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import AnySources
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
-from fedbus.agents.runtime.run_control.run_models import RoundChoice
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, RoundChoice, find_run
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.cli import options as o
 from fedbus.agents.tools.cli.console import console, errors, print_progress

@@ -19,7 +19,7 @@ from fedbus.agents.runtime.run_control.data_models import read_run_with_model
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFile
-from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
+from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.model_export import ExportFormat, check_model_outputs, fetched_model, write_model
 from fedbus.agents.tools.analysis.report import check_report_outputs

@@ -12,7 +12,7 @@ import typer
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.site_users import SiteName
+from fedbus.agents.core.schemas.run_dataset import SiteName
 from fedbus.agents.runtime.connection import DEFAULT_STORE, dashboard_url, shared_connection
 from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.site_setup import make_site

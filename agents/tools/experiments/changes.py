@@ -11,8 +11,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
-from fedbus.agents.core.schemas.run_config import LabellingSpec, QuorumSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, LabellingSpec, QuorumSpec, RunConfig, TrainingSpec
 from fedbus.agents.runtime.run_control.run_file import NAMES, RunFileError
 from fedbus.agents.tools.experiments.planned_run import DEVICES
 

@@ -12,9 +12,8 @@ import numpy as np
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.local_training import LocalMethods
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, TrainedUpdate, Vector, checked
 from fedbus.artifacts.manifest import ArtifactManifest

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from fedbus.agents.core.schemas.short_settings import parse_setting
+from fedbus.agents.core.schemas.setting import parse_setting
 from fedbus.agents.tools.simulation.devices import SimulatedFleet
 from fedbus.agents.tools.simulation.fleet_spec import FLEETS, FleetError, FleetSpec, spec_with
 from fedbus.agents.tools.simulation.traces import TracedFleet

@@ -25,7 +25,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.local_training import StragglerSpec
+from fedbus.agents.core.schemas.run_config import StragglerSpec
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.run_control.run_setup import start_run

@@ -15,8 +15,7 @@ from fedbus.agents.gateway.request_body import MAX_BODY
 from fedbus.agents.gateway.run_control import reachable
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.runtime.run_control.form_fields import fields
-from fedbus.agents.runtime.run_control.settings_form import as_command, read_form
+from fedbus.agents.runtime.run_control.settings_form import as_command, fields, read_form
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings

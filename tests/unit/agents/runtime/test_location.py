@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
-from fedbus.agents.core.schemas.site_users import SiteName
+from fedbus.agents.core.schemas.run_dataset import SiteName
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.location import SITE_FILE, TRUTH_FILE, Location, SiteUnknownError, read_site
 from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, read_sources

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from fedbus.agents.core.client_protocol.runs import Ended, Runs
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.core.schemas.events import RoundClosed
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 

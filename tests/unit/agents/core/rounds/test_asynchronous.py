@@ -10,7 +10,6 @@ import pytest
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.rounds.staleness import staleness_factor
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundClosed,
@@ -20,7 +19,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UpdateRejected,
 )
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
 from tests.asynchronous_run import Aggregator, Dispatcher, World
 from tests.builders import RUN, assigned, config, planned, submitted
 

@@ -10,8 +10,7 @@ from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.stragglers import straggler_epochs, without_dropped
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.agents.core.schemas.local_training import StragglerSpec
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from tests.builders import RUN, Stream, config, labelled, planned, run_started
 
 USERS = tuple(f"u{index}" for index in range(10))

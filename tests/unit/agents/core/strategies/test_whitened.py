@@ -7,14 +7,13 @@ import hashlib
 import numpy as np
 import pytest
 
-from fedbus.agents.core.rounds.method_checks import check_methods
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
-from fedbus.agents.core.rounds.settings import SettingsConflictError
+from fedbus.agents.core.rounds.settings import SettingsConflictError, check_methods
 from fedbus.agents.core.strategies import accumulators
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.model_defaults import demo_strategy
+from fedbus.agents.runtime.run_control.run_file import demo_strategy
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, TrainableTensor, load_manifest
 from tests.builders import config
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
 from fedbus.agents.runtime.run_control.settings_form import as_command, filled_from, read_form
 from tests.builders import run_started
 

@@ -15,12 +15,10 @@ from typer.testing import CliRunner
 
 from fedbus import load_recording, simulate
 from fedbus.agents.core.rounds.settings import SettingsConflictError
-from fedbus.agents.core.schemas.asynchronous import AsynchronousSpec
-from fedbus.agents.core.schemas.run_config import Steps
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, Steps
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.model_defaults import demo_strategy
-from fedbus.agents.runtime.run_control.run_file import as_toml, read_run_file
+from fedbus.agents.runtime.run_control.run_file import as_toml, demo_strategy, read_run_file
 from fedbus.agents.runtime.run_control.settings_form import read_form
 from fedbus.agents.runtime.settings import variable
 from fedbus.agents.tools.cli.main import app, main

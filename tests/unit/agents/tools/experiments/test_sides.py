@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from fedbus.agents.core.schemas.local_training import StragglerSpec
+from fedbus.agents.core.schemas.run_config import StragglerSpec
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.changes import changes_of
 from fedbus.agents.tools.experiments.comparison import (

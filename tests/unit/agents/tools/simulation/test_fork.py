@@ -11,8 +11,7 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.fork import fork_of, stored_sources
-from fedbus.agents.runtime.run_control.from_run import merge_settings, successor_of
+from fedbus.agents.runtime.run_control.from_run import fork_of, merge_settings, stored_sources, successor_of
 from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, run_of
 from fedbus.agents.runtime.run_control.run_setup import start_run_again
 from fedbus.agents.tools.analysis.event_log_checks import check_events
