@@ -53,9 +53,8 @@ if TYPE_CHECKING:
     from fedbus.artifacts.declared_inputs import Images, Text, Vectors
     from fedbus.artifacts.user_model import Model
     from fedbus.bus.errors import FedbusError
-    from fedbus.cross_validation import CrossValidation, cross_validate
     from fedbus.datasets import Dataset, SuggestedModel, prepare
-    from fedbus.experiments import Comparison, Sweep, compare, sweep
+    from fedbus.experiments import Comparison, CrossValidation, Sweep, compare, cross_validate, sweep
     from fedbus.recordings import Recording, load_recording, recording, replay
     from fedbus.results import Event, Report, RunFailedError
     from fedbus.session import Fedbus, Run, connect, local
@@ -108,9 +107,8 @@ _MODULES = {
     "fedbus.artifacts.declared_inputs": ("Images", "Text", "Vectors"),
     "fedbus.artifacts.user_model": ("Model",),
     "fedbus.bus.errors": ("FedbusError",),
-    "fedbus.cross_validation": ("CrossValidation", "cross_validate"),
     "fedbus.datasets": ("Dataset", "SuggestedModel", "prepare"),
-    "fedbus.experiments": ("Comparison", "Sweep", "compare", "sweep"),
+    "fedbus.experiments": ("Comparison", "CrossValidation", "Sweep", "compare", "cross_validate", "sweep"),
     "fedbus.session": ("Fedbus", "Run", "connect", "local"),
     "fedbus.simulation": ("Simulation", "simulate"),
     "fedbus.recordings": ("Recording", "load_recording", "recording", "replay"),

@@ -1,13 +1,13 @@
-"""Compare methods: simulate many runs with different settings and seeds, and summarise their results."""
+"""Simulate many runs and summarise their results: sweeps, comparisons of two methods, and cross-validation."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from html import escape
+from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
@@ -15,21 +15,29 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.run_control.data_models import DataModels
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame
+from fedbus.agents.tools.analysis.text_tables import (
+    as_html,
+    as_latex,
+    as_markdown,
+)
 from fedbus.agents.tools.experiments import comparison as comparisons
-from fedbus.agents.tools.experiments.chosen_measure import choose_measure, user_models
+from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds
 from fedbus.agents.tools.experiments.execution import RunDone, simulate_runs
-from fedbus.agents.tools.experiments.finished_sides import DEFAULT_SEEDS
 from fedbus.agents.tools.experiments.outputs import write_tables
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import Measure, SweepResults
-from fedbus.agents.tools.experiments.sides import RUNS, both_sides
-from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, seeds_of, sweep_of
-from fedbus.agents.tools.experiments.text_table import as_latex, as_markdown, text_table
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.scores import (
+    Measure,
+    choose_measure,
+)
+from fedbus.agents.tools.experiments.sides import RUNS
+from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of
+from fedbus.agents.tools.experiments.text_table import text_table
 from fedbus.bus.process.folders import temporary_folder
 from fedbus.results import RunFailedError
-from fedbus.run_settings import with_sources
+from fedbus.run_settings import Settings, file_of_arguments, with_sources
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -55,11 +63,7 @@ class Sweep:
         return f"<Sweep: {len(self._results.scores)} runs, {len(self.problems)} failed>"
 
     def _repr_html_(self) -> str:
-        table = text_table(self._results, self._metric)
-        head = "".join(f"<th>{escape(heading)}</th>" for heading in table.headings)
-        body = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in table.rows)
-        caption = f"<caption>{escape(table.caption)}</caption>"
-        return f"<table>{caption}<thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>"
+        return as_html(text_table(self._results, self._metric))
 
     def table(self) -> Any:
         """Return a data frame of pandas or polars, with a row for each combination of settings.
@@ -129,6 +133,33 @@ class Comparison:
         return as_frame(ResultTable(columns, self._comparison.values()))
 
 
+class CrossValidation:
+    """The results of all folds. Print it for a summary.
+
+    Attributes:
+        mean: Mean over the folds of the last round's accuracy (a fraction of 1) or R².
+        deviation: Standard deviation over the folds, or None if only one has finished.
+        problems: Why runs failed, by their names. Their folds do not count.
+    """
+
+    def __init__(self, results: FoldResults, problems: Mapping[str, str]) -> None:
+        spread = results.spread
+        assert spread is not None
+        self._results, self.problems = results, dict(problems)
+        self.mean, self.deviation = spread.mean, spread.deviation
+
+    def __repr__(self) -> str:
+        return f"<CrossValidation: {self._results.summary}>"
+
+    def table(self) -> Any:
+        """Return a data frame of pandas or polars, with the held-out users and the result of each fold.
+
+        Raises:
+            PackageMissingError: Neither pandas nor polars is installed.
+        """
+        return as_frame(self._results.table())
+
+
 def sweep(
     config: Mapping[str, Any] | str | os.PathLike[str] | None = None,
     /,
@@ -173,11 +204,9 @@ def sweep(
     else:
         content = with_sources(_with_names(settings), data, model) if config is None else _with_names(config)
         planned = sweep_of(content, Path(), short=short, models=models)
-    measure, note = choose_measure(metric, [user_models(planned.runs)])
-    if note and watch is not None:
-        watch(note)
+    measure = choose_measure(metric, [[run.config for run in planned.runs]], watch or _ignore)
     progress = simulated_runs(planned.runs_by_seed, out, workers, watch)
-    return Sweep(SweepResults(planned, progress.scores), problems_of(progress), measure)
+    return Sweep(SweepResults(planned, progress.scores), progress.problems_by_name, measure)
 
 
 def compare(
@@ -222,21 +251,53 @@ def compare(
         FedbusError: Data or model are missing.
     """
     options = with_sources(_with_names(settings), data, model)
-    first, chosen = options.pop("seed", None), None
-    if seeds is not None or first is not None:
-        chosen = seeds_of(DEFAULT_SEEDS if seeds is None else seeds, first or 0)
-    models = DataModels(watch or _ignore)
-    sides = both_sides((_changes(a), _changes(b)), chosen, folder=Path(), options=options, models=models)
-    differences = comparisons.check_sides(*sides)
-    measure, note = comparisons.measure_for(metric, *sides)
-    for line in filter(None, (differences, note)):
-        (watch or _ignore)(line)
-    progress = simulated_runs(comparisons.runs_of(*sides), out, workers, watch)
-    pairs = comparisons.pairs_of(*sides, progress.scores, measure)
-    if not pairs:
-        reasons = [comparisons.why_no_pairs(*sides, progress.scores), *progress.problems.values()]
-        raise RunFailedError("; a run failed: ".join(reasons[:2]))
-    return Comparison(comparisons.Comparison(*sides, pairs, measure, detect), problems_of(progress))
+    methods, first = (_changes(a), _changes(b)), options.pop("seed", None)
+    planned = comparisons.plan_comparison(
+        methods, options, seeds=seeds, first_seed=first, measure=metric, report=watch or _ignore
+    )
+    progress = simulated_runs(planned.runs, out, workers, watch)
+    result = replace(planned, scores=progress.scores, detect=detect)
+    if not result.pairs:
+        raise RunFailedError("; a run failed: ".join([result.why_no_pairs, *progress.problems.values()][:2]))
+    return Comparison(result, progress.problems_by_name)
+
+
+def cross_validate(
+    config: Settings | None = None,
+    /,
+    *,
+    folds: int | Literal["users"] = DEFAULT_FOLDS,
+    data: Dataset | str | os.PathLike[str] | None = None,
+    model: SuggestedModel | str | os.PathLike[str] | None = None,
+    out: str | os.PathLike[str] | None = None,
+    workers: int | None = None,
+    watch: Watch | None = None,
+    **settings: Any,
+) -> CrossValidation:
+    """Divide the users into folds, and hold out each fold in one simulation::
+
+        data = fedbus.prepare("visits.csv", label="ill", user="patient")
+        print(fedbus.cross_validate(data=data, rounds=20))
+
+    Args:
+        config: A run file, or all settings at once, as for ``fedbus.simulate``.
+        folds: Number of folds, or ``"users"`` to hold out one user at a time.
+        data: The result of ``fedbus.prepare``, or its folder. The folds have the users of both of its parts.
+        model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
+        out: Folder for the recordings. Runs that it has are not simulated again.
+        workers: Largest number of worker processes. By default, there is one for each core.
+        watch: Called with a line about each run that ends, for instance ``print``.
+        settings: Settings of all runs.
+
+    Raises:
+        RunFailedError: All runs failed.
+        FedbusError: A setting is invalid, the data name no users or too few, or only one user has some class.
+    """
+    file = file_of_arguments(config, settings, data, model)
+    with temporary_folder("folds") as folder:
+        planned = plan_folds(file, folds, folder)
+        progress = simulated_runs([fold.run for fold in planned], out, workers, watch)
+    return CrossValidation(FoldResults(planned, progress.scores), progress.problems_by_name)
 
 
 def simulated_runs(
@@ -258,12 +319,6 @@ def simulated_runs(
     if progress.problems and not progress.scores:
         raise RunFailedError(f"all runs failed; the first one: {next(iter(progress.problems.values()))}")
     return progress
-
-
-def problems_of(progress: ExperimentProgress) -> dict[str, str]:
-    """Return why runs failed, by their names."""
-    names = {run.digest: run.name for run in progress.runs}
-    return {names[digest]: why for digest, why in progress.problems.items()}
 
 
 def _ignore(line: str) -> None:

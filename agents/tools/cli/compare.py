@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich import box
-from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.tools.analysis.text_tables import (
+    ruled_table,
+)
 from fedbus.agents.tools.cli import options as o
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import ExperimentDisplay
+from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.long_running import INTERRUPTED
 from fedbus.agents.tools.cli.run_config_options import DataOptions, fit_to_data, given_settings, is_given
 from fedbus.agents.tools.cli.run_options import with_options_of
@@ -21,20 +22,15 @@ from fedbus.agents.tools.cli.runs import run_start
 from fedbus.agents.tools.cli.sweep import measure_of
 from fedbus.agents.tools.experiments.comparison import (
     Comparison,
-    check_sides,
-    measure_for,
-    pairs_of,
-    runs_of,
-    why_no_pairs,
+    plan_comparison,
 )
-from fedbus.agents.tools.experiments.execution import simulate_runs
 from fedbus.agents.tools.experiments.finished_sides import DEFAULT_SEEDS
 from fedbus.agents.tools.experiments.grid import Settings
-from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import MEASURES, Measure
-from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS, Side, both_sides
-from fedbus.agents.tools.experiments.text_table import measure_name
+from fedbus.agents.tools.experiments.scores import (
+    MEASURES,
+)
+from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 
 METHOD = (
     'a strategy (fedavgm), changes ("proximal=0.1 epochs=2"), a run file, FILE.toml:ENTRY of a sweep, or its folder'
@@ -88,35 +84,29 @@ def compare(
     comparison with the seeds that have finished.
     """
     wanted = measure_of(metric)
-    has_seeds = seeds is not None or is_given(context, "first_seed")
-    chosen = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS)) if has_seeds else None
     given = _settings(context, {**options, "users": users})
-    sides = both_sides((first, second), chosen, folder=Path(), options=given, models=DataModels(print_progress))
-    differences = check_sides(*sides)
-    measure, note = measure_for(wanted, *sides)
-    for line in filter(None, (differences, note)):
-        print_progress(line)
-    runs, earlier = runs_of(*sides), [side.earlier for side in sides if side.earlier]
+    seed = first_seed if is_given(context, "first_seed") else None
+    planned = plan_comparison(
+        (first, second), given, seeds=seeds, first_seed=seed, measure=wanted, report=print_progress
+    )
+    sides = planned.first, planned.second
     for letter, side in zip("AB", sides, strict=True):
         console.print(f"{letter}: {side.name}", soft_wrap=True)
-    state, interrupted = ExperimentProgress(runs), False
-    if runs:
-        with ExperimentDisplay(runs, lambda state: _so_far(sides, state, measure)) as display:
-            state = display.progress
-            recordings, stop = RunRecordings(out / RUNS, *earlier), display.interruption.is_noted
-            interrupted = display.follow(simulate_runs(runs, recordings, workers, stop=stop))
-    pairs = pairs_of(*sides, state.scores, measure)
-    if pairs:
-        points = measure != "loss" and pairs[0].first.metric.is_percentage
-        _print(Comparison(*sides, pairs, measure, detect and detect / (100 if points else 1)))
+    recordings = RunRecordings(out / RUNS, *(side.earlier for side in sides if side.earlier))
+    state, interrupted = simulate_and_show(
+        planned.runs, recordings, workers, lambda state: _so_far(replace(planned, scores=state.scores))
+    )
+    result = replace(planned, scores=state.scores)
+    if result.pairs:
+        _print(replace(result, detect=detect and detect / (100 if result.metric.is_percentage else 1)))
     else:
-        errors.print(why_no_pairs(*sides, state.scores), soft_wrap=True)
+        errors.print(result.why_no_pairs, soft_wrap=True)
     if state.problems:
         errors.print(f"{number_of(len(state.problems), 'runs')} failed", soft_wrap=True)
     if interrupted:
         errors.print("interrupted; the same command simulates the other seeds")
         raise typer.Exit(INTERRUPTED)
-    if state.problems or not pairs:
+    if state.problems or not result.pairs:
         raise typer.Exit(1)
 
 
@@ -136,19 +126,13 @@ def _settings(context: typer.Context, options: dict[str, Any]) -> Settings:
     return settings
 
 
-def _so_far(sides: tuple[Side, Side], state: ExperimentProgress, measure: Measure) -> str:
-    pairs = pairs_of(*sides, state.scores, measure)
-    return f"{number_of(len(pairs), 'seeds')}: B - A = {Comparison(*sides, pairs, measure).interval}" if pairs else ""
+def _so_far(comparison: Comparison) -> str:
+    return f"{number_of(len(comparison.pairs), 'seeds')}: B - A = {comparison.interval}" if comparison.pairs else ""
 
 
 def _print(comparison: Comparison) -> None:
-    name = measure_name(comparison.measure, comparison.metric)
-    table = Table(box=box.SIMPLE_HEAD, show_edge=False, title=name, title_justify="left")
-    for heading in ("seed", "A", "B", "B - A"):
-        table.add_column(heading, justify="right")
-    for row in comparison.texts():
-        table.add_row(*row)
-    console.print(table)
+    headings = ("seed", "A", "B", "B - A")
+    console.print(ruled_table(headings, comparison.texts(), ">", title=comparison.metric.name, title_justify="left"))
     console.print(f"mean difference: {comparison.interval}", soft_wrap=True)
     for note in comparison.notes:
         console.print(note, soft_wrap=True)

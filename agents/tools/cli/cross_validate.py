@@ -6,22 +6,24 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich import box
-from rich.table import Table
 
 from fedbus.agents.runtime.run_control.data_models import read_run_with_model
+from fedbus.agents.tools.analysis.text_tables import (
+    ruled_table,
+)
 from fedbus.agents.tools.cli import options as o
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import ExperimentDisplay
+from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.long_running import INTERRUPTED
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_options import run_of_options, with_options_of
 from fedbus.agents.tools.cli.runs import reject_other_options, run_start
 from fedbus.agents.tools.cli.simulate import Devices, Workers
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds
-from fedbus.agents.tools.experiments.execution import simulate_runs
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import common_metric
+from fedbus.agents.tools.experiments.scores import (
+    common_metric,
+)
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.bus.process.folders import temporary_folder
 from fedbus.data.files import some_of
@@ -59,24 +61,22 @@ def cross_validate(
         count = sum(len(fold.held_out) for fold in planned)
         print_progress(f"{len(planned)} folds hold out each of the {count:,} users once")
         runs = [fold.run for fold in planned]
-        with ExperimentDisplay(runs, lambda state: FoldResults(planned, state.scores).summary) as display:
-            steps = simulate_runs(runs, RunRecordings(out / RUNS), workers, stop=display.interruption.is_noted)
-            interrupted = display.follow(steps)
-    if display.progress.scores:
-        _print(FoldResults(planned, display.progress.scores))
+        state, interrupted = simulate_and_show(
+            runs, RunRecordings(out / RUNS), workers, lambda state: FoldResults(planned, state.scores).summary
+        )
+    if state.scores:
+        _print(FoldResults(planned, state.scores))
     if interrupted:
         errors.print("interrupted; the same command simulates the other folds")
         raise typer.Exit(INTERRUPTED)
-    if failed := len(display.progress.problems):
+    if failed := len(state.problems):
         errors.print(f"{failed} of {len(planned)} folds failed")
         raise typer.Exit(1)
 
 
 def _print(results: FoldResults) -> None:
     metric = common_metric(results.scores.values())
-    table = Table(box=box.SIMPLE_HEAD, show_edge=False)
-    for heading in ("fold", "users who train", "held-out users", "examples", metric.name, "loss"):
-        table.add_column(heading, justify="left" if heading == "held-out users" else "right")
+    table = ruled_table(("fold", "users who train", "held-out users", "examples", metric.name, "loss"), sides=">><>")
     for number, trained, _, examples, score, loss in results.table().rows:
         names = some_of(results.folds[number - 1].held_out, 2)
         table.add_row(str(number), f"{trained:,}", names, f"{examples:,}", metric.text(score), f"{loss:.3f}")

@@ -1,10 +1,10 @@
-"""Show how far a sweep or a comparison is: live in a terminal, and as one line for each run elsewhere."""
+"""Show how far a sweep, comparison or cross-validation is: live in a terminal, and as a line per run elsewhere."""
 
 from __future__ import annotations
 
+import contextlib
 import time
-from collections.abc import Callable, Iterable, Sequence
-from types import TracebackType
+from collections.abc import Callable, Sequence
 
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
@@ -13,9 +13,10 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.tools.cli.console import errors, one_line
 from fedbus.agents.tools.cli.interruption import Interruption
 from fedbus.agents.tools.cli.terminal_layout import bar, clock, is_plain
-from fedbus.agents.tools.experiments.execution import RunDone, RunElsewhere, Step
+from fedbus.agents.tools.experiments.execution import RunDone, RunElsewhere, Step, simulate_runs
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.progress import ExperimentProgress
+from fedbus.agents.tools.experiments.recordings import RunRecordings
 
 BAR = 24
 """Characters of the progress bar."""
@@ -25,41 +26,36 @@ SHOWN = 12
 """Running runs that are shown, so that the display fits into a small terminal."""
 
 
-class ExperimentDisplay:
-    """Shows the progress of runs, and notices Ctrl-C. Use it as a context manager.
+def simulate_and_show(
+    runs: Sequence[PlannedRun],
+    recordings: RunRecordings,
+    workers: int | None,
+    summary: Callable[[ExperimentProgress], str],
+    after_step: Callable[[ExperimentProgress], None] = lambda progress: None,
+) -> tuple[ExperimentProgress, bool]:
+    """Simulate runs and show their progress. Return the results, and whether Ctrl-C has ended the runs early.
 
     Args:
         summary: returns a text about the results so far, such as the best settings. It is called again only after a
             run has ended, because it can take long in a large sweep.
-
-    Attributes:
-        interruption: notes Ctrl-C. The steps that ``follow`` shows must end after it.
     """
+    display = ExperimentDisplay(runs, summary)
+    live = Live(display, console=errors, refresh_per_second=PER_SECOND, transient=True)
+    with Interruption() as interruption, live if errors.is_terminal and runs else contextlib.nullcontext():
+        for step in simulate_runs(runs, recordings, workers, stop=interruption.is_noted):
+            display.apply(step)
+            after_step(display.progress)
+    return display.progress, interruption.is_noted()
+
+
+class ExperimentDisplay:
+    """The progress of runs, for rich to draw. ``simulate_and_show`` explains the arguments."""
 
     def __init__(self, runs: Sequence[PlannedRun], summary: Callable[[ExperimentProgress], str]) -> None:
-        self.progress, self.interruption = ExperimentProgress(runs), Interruption()
+        self.progress = ExperimentProgress(runs)
         self._summary, self._began = summary, time.monotonic()
         self._summarised: tuple[int, str] = (0, "")
         """The number of ended runs at the last call of ``summary``, and its text."""
-        self._live = Live(self, console=errors, refresh_per_second=PER_SECOND, transient=True)
-
-    def __enter__(self) -> ExperimentDisplay:
-        self.interruption.__enter__()
-        if errors.is_terminal:
-            self._live.start()
-        return self
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        self._live.stop()
-        self.interruption.__exit__(kind, error, at)
-
-    def follow(self, steps: Iterable[Step], then: Callable[[ExperimentProgress], None] | None = None) -> bool:
-        """Show all steps, and call ``then`` after each. Return whether Ctrl-C has ended them early."""
-        for step in steps:
-            self.apply(step)
-            if then is not None:
-                then(self.progress)
-        return self.interruption.is_noted()
 
     def apply(self, step: Step) -> None:
         """Show a step."""

@@ -8,25 +8,27 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich import box
-from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.tools.analysis.text_tables import (
+    ruled_table,
+)
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import ExperimentDisplay
+from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.long_running import INTERRUPTED
-from fedbus.agents.tools.experiments.chosen_measure import choose_measure, user_models
-from fedbus.agents.tools.experiments.execution import simulate_runs
 from fedbus.agents.tools.experiments.outputs import check_tables, write_tables
-from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import MEASURES, Measure, SweepResults
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.scores import (
+    MEASURES,
+    Measure,
+    choose_measure,
+)
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.agents.tools.experiments.state_file import StateWriter
 from fedbus.agents.tools.experiments.sweep_file import Sweep, read_sweep_file
-from fedbus.agents.tools.experiments.text_table import TextTable, measure_name, text_table
+from fedbus.agents.tools.experiments.text_table import text_table
 
 
 def sweep(
@@ -61,9 +63,7 @@ def sweep(
     """
     wanted = measure_of(metric)
     planned = read_sweep_file(file, short=short, models=DataModels(print_progress))
-    measure, note = choose_measure(wanted, [user_models(planned.runs)])
-    if note:
-        print_progress(note)
+    measure = choose_measure(wanted, [[run.config for run in planned.runs]], print_progress)
     folder = out or EXPERIMENTS / f"{file.stem}{'-short' if short else ''}"
     recordings = RunRecordings(folder / RUNS)
     if dry_run:
@@ -87,13 +87,17 @@ def sweep(
 def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: Measure, workers: int | None) -> int:
     """Simulate the runs, print and write their results, and return the exit code."""
     writer = StateWriter(folder, planned, recordings, measure)
-    with ExperimentDisplay(planned.runs, lambda state: _best(planned, state, measure)) as display:
-        state = display.progress
-        steps = simulate_runs(planned.runs_by_seed, recordings, workers, stop=display.interruption.is_noted)
-        interrupted = display.follow(steps, writer.write)
+    state, interrupted = simulate_and_show(
+        planned.runs_by_seed,
+        recordings,
+        workers,
+        lambda state: SweepResults(planned, state.scores).best_so_far(measure),
+        writer.write,
+    )
     writer.write(state, is_over=True)
     results = SweepResults(planned, state.scores)
-    console.print(rich_table(text_table(results, measure)))
+    caption, headings, rows, labels = text_table(results, measure)
+    console.print(ruled_table(headings, rows, "<" * labels + ">", caption=caption, caption_justify="left"))
     for path in write_tables(results, folder, measure):
         console.print(str(path), soft_wrap=True)
     if not (interrupted or state.problems):
@@ -121,33 +125,9 @@ def measure_of(name: str | None) -> Measure | None:
     raise typer.BadParameter(f"--metric is {', '.join(MEASURES)}, not {name!r}")
 
 
-def rich_table(table: TextTable) -> Table:
-    """Return a table for the terminal."""
-    shown = Table(box=box.SIMPLE_HEAD, show_edge=False, caption=table.caption, caption_justify="left")
-    for at, heading in enumerate(table.headings):
-        shown.add_column(heading, justify="left" if at < table.labels else "right")
-    for row in table.rows:
-        shown.add_row(*row)
-    return shown
-
-
 def _list(planned: Sweep, recordings: RunRecordings) -> None:
     runs = {run.digest: run for run in planned.runs}
     for run in planned.runs_by_seed:
         console.print(f"{run.name}{' (simulated before)' if recordings.find(run) else ''}", soft_wrap=True)
     left = sum(recordings.find(run) is None for run in runs.values())
     console.print(f"{number_of(len(planned.runs), 'runs')}, {left} to simulate")
-
-
-def _best(planned: Sweep, state: ExperimentProgress, measure: Measure) -> str:
-    """Return a text with the best settings so far."""
-    results = SweepResults(planned, state.scores)
-    if (best := results.best(measure)) is None:
-        return ""
-    entry, spread = best
-    return f"best so far: {entry.name or 'this run'}, {_result_text(results.metric, measure, spread.mean)}"
-
-
-def _result_text(metric: Metric, measure: Measure, value: float) -> str:
-    text = f"{value:.3f}" if measure == "loss" else metric.text(value)
-    return f"{measure_name(measure, metric)} {text}"

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.metric import Metric
-from fedbus.agents.runtime.run_control.data_models import manifest_in
+from fedbus.agents.runtime.run_control.data_models import DataModels, manifest_in
 from fedbus.agents.runtime.run_control.run_file import RunFileError, file_names
-from fedbus.agents.tools.experiments.chosen_measure import ChosenMeasure, choose_measure, user_models
-from fedbus.agents.tools.experiments.grid import flat, label_of
+from fedbus.agents.tools.experiments.grid import Settings, flat, label_of
 from fedbus.agents.tools.experiments.paired import (
     PairedDifference,
     column_texts,
@@ -22,10 +22,17 @@ from fedbus.agents.tools.experiments.paired import (
     verdict,
 )
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
-from fedbus.agents.tools.experiments.results import Measure, value_of
-from fedbus.agents.tools.experiments.scores import RunScores, size_of
-from fedbus.agents.tools.experiments.sides import Side
+from fedbus.agents.tools.experiments.scores import (
+    Measure,
+    RunScores,
+    choose_measure,
+    metric_for,
+    size_of,
+)
+from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
+from fedbus.agents.tools.experiments.sweep_file import seeds_of
 
+_OTHER_EXAMPLES = "A and B are evaluated on different examples, so their results cannot be compared"
 MIXED_BEST = (
     "An earlier version of fedbus recorded some of the runs. It measured the best accuracy on the examples that chose "
     "the round, which makes these runs look better. Compare the metric final instead."
@@ -42,28 +49,49 @@ class Pair(NamedTuple):
 
 @dataclass(frozen=True)
 class Comparison:
-    """The result of a comparison of A (``first``) and B (``second``).
+    """A comparison of the methods A (``first``) and B (``second``), and its results so far.
 
     Attributes:
-        pairs: the seeds with which both have finished. All have the measure.
+        scores: the scores of simulated runs, by digest.
         detect: the difference that a larger comparison should show, in the unit of the measure, or None.
     """
 
     first: Side
     second: Side
-    pairs: tuple[Pair, ...]
     measure: Measure = "final"
+    scores: Mapping[str, RunScores] = field(default_factory=dict)
     detect: float | None = None
 
     @property
-    def metric(self) -> Metric:
-        """Accuracy, or R² if the models estimate a quantity."""
-        return self.pairs[0].first.metric
+    def runs(self) -> list[PlannedRun]:
+        """The runs to simulate. Both methods take turns, so that an early end leaves complete pairs."""
+        both = itertools.zip_longest(self.first.runs, self.second.runs)
+        return [run for pair in both for run in pair if run is not None]
+
+    @cached_property
+    def pairs(self) -> list[Pair]:
+        """The seeds with which both methods have finished and have the measure, in order. The results need one.
+
+        Raises:
+            RunFileError: the runs have different metrics or numbers of held-out examples.
+        """
+        a, b = (side.scores_by_seed(self.scores) for side in (self.first, self.second))
+        pairs = [Pair(seed, a[seed], b[seed]) for seed in sorted(a.keys() & b.keys())]
+        if any((one.kind, one.held_out) != (other.kind, other.held_out) for _, one, other in pairs):
+            raise RunFileError(_OTHER_EXAMPLES)
+        return [pair for pair in pairs if None not in (pair.first.of(self.measure), pair.second.of(self.measure))]
 
     @property
-    def has_points(self) -> bool:
-        """Whether differences are percentage points."""
-        return self.measure != "loss" and self.metric.is_percentage
+    def why_no_pairs(self) -> str:
+        """The reason why ``pairs`` is empty."""
+        if replace(self, measure="final").pairs:
+            return "no user has a held-back example, so there is nothing to compare: use more examples per user"
+        return "no seed has finished with both methods, so there is nothing to compare"
+
+    @property
+    def metric(self) -> Metric:
+        """The name and the format of the measure."""
+        return metric_for(self.measure, self.pairs[0].first.metric)
 
     @cached_property
     def difference(self) -> PairedDifference:
@@ -79,28 +107,24 @@ class Comparison:
     @property
     def interval(self) -> str:
         """Mean and interval of the difference, such as "+1.2 points (95% interval +0.4 to +2.0)"."""
-        return interval_text(self.difference, points=self.has_points)
-
-    @property
-    def has_personal(self) -> bool:
-        """Whether A or B trains personal models."""
-        return any(scores.has_personal for pair in self.pairs for scores in (pair.first, pair.second))
+        return interval_text(self.difference, points=self.metric.is_percentage)
 
     @property
     def notes(self) -> list[str]:
         """What a reader of the result has to know."""
         notes = []
+        has_personal = any(scores.has_personal for pair in self.pairs for scores in (pair.first, pair.second))
         digests = [[run.digest for run in side.runs] for side in (self.first, self.second)]
         if digests[0] and digests[0] == digests[1]:
             notes.append("A and B have the same settings.")
         elif all(pair.first.model == pair.second.model for pair in self.pairs):
-            shared = "shared " if self.has_personal else ""
+            shared = "shared " if has_personal else ""
             notes.append(f"A and B end with the same {shared}models, bit for bit.")
         if any(pair.first.dataset != pair.second.dataset for pair in self.pairs):
             notes.append("A and B train on different examples, so the same seed does not make their results similar.")
         if self.measure == "best" and len({each.best_is_independent for pair in self.pairs for each in pair[1:]}) > 1:
             notes.append(MIXED_BEST)
-        if self.measure != "users" and self.has_personal:
+        if self.measure != "users" and has_personal:
             notes.append("The results are those of the shared model, not of the users' personal models.")
         return notes
 
@@ -108,7 +132,7 @@ class Comparison:
         """Return a row for each seed: the seed, both results, and the difference B minus A."""
         rows = []
         for pair in self.pairs:
-            first, second = value_of(pair.first, self.measure), value_of(pair.second, self.measure)
+            first, second = pair.first.of(self.measure), pair.second.of(self.measure)
             assert first is not None
             assert second is not None
             rows.append((pair.seed, first, second, second - first))
@@ -117,14 +141,41 @@ class Comparison:
     def texts(self) -> list[tuple[str, str, str, str]]:
         """Return the same rows for people."""
         rows = self.values()
-        changes = column_texts([change for *_, change in rows], points=self.has_points)
+        changes = column_texts([change for *_, change in rows], points=self.metric.is_percentage)
         return [
-            (str(seed), self._text(first), self._text(second), change)
+            (str(seed), self.metric.text(first), self.metric.text(second), change)
             for (seed, first, second, _), change in zip(rows, changes, strict=True)
         ]
 
-    def _text(self, value: float) -> str:
-        return f"{value:.3f}" if self.measure == "loss" else self.metric.text(value)
+
+def plan_comparison(
+    methods: tuple[str | Settings, str | Settings],
+    options: Settings,
+    *,
+    seeds: int | Sequence[int] | None,
+    first_seed: int | None,
+    measure: Measure | None,
+    report: Callable[[str], object],
+) -> Comparison:
+    """Return a comparison whose runs have not been simulated yet.
+
+    Args:
+        methods, options: see ``both_sides``.
+        seeds, first_seed: a list of seeds, or their number and the first one. Without both, see ``both_sides``.
+        measure: see ``choose_measure``.
+        report: called with each choice and warning that users should read before the start.
+
+    Raises:
+        FedbusError: see ``both_sides``, ``check_sides`` and ``choose_measure``.
+    """
+    chosen = None
+    if seeds is not None or first_seed is not None:
+        chosen = seeds_of(DEFAULT_SEEDS if seeds is None else seeds, first_seed or 0)
+    sides = both_sides(methods, chosen, folder=Path(), options=options, models=DataModels(report))
+    if differences := check_sides(*sides):
+        report(differences)
+    runs = [[*(run.config for run in side.runs), *side.finished.values()] for side in sides]
+    return Comparison(*sides, choose_measure(measure, runs, report))
 
 
 def check_sides(first: Side, second: Side) -> str:
@@ -141,10 +192,7 @@ def check_sides(first: Side, second: Side) -> str:
     else:
         is_same = _evaluation(first) == _evaluation(second)
     if not is_same:
-        raise RunFileError(
-            "A and B are evaluated on different examples, so their results cannot be compared",
-            hint="use the same held_out under [sources]",
-        )
+        raise RunFileError(_OTHER_EXAMPLES, hint="use the same held_out under [sources]")
     if first.runs and second.runs:
         return _differences(first.runs[0], second.runs[0])
     sizes = [_size(side) for side in (first, second)]
@@ -179,43 +227,3 @@ def _size(side: Side) -> str:
         number_of(count, things) for count, things in zip(size, ("users", "examples", "rounds"), strict=True)
     )
     return f"{users} with {examples} each and {rounds}"
-
-
-def measure_for(wanted: Measure | None, first: Side, second: Side) -> ChosenMeasure:
-    """Return the measure to compare. This raises the same errors as ``choose_measure``."""
-    return choose_measure(wanted, [user_models(side.runs, side.finished.values()) for side in (first, second)])
-
-
-def runs_of(first: Side, second: Side) -> list[PlannedRun]:
-    """Return the runs to simulate. Both methods take turns, so that an early end leaves complete pairs."""
-    both = itertools.zip_longest(first.runs, second.runs)
-    return [run for pair in both for run in pair if run is not None]
-
-
-def why_no_pairs(first: Side, second: Side, scores: Mapping[str, RunScores]) -> str:
-    """Explain why ``pairs_of`` has found no pair."""
-    if pairs_of(first, second, scores):
-        return "no user has a held-back example, so there is nothing to compare: use more examples per user"
-    return "no seed has finished with both methods, so there is nothing to compare"
-
-
-def pairs_of(
-    first: Side, second: Side, scores: Mapping[str, RunScores], measure: Measure = "final"
-) -> tuple[Pair, ...]:
-    """Return the pairs of which both runs have finished and have the measure, sorted by seed.
-
-    Args:
-        scores: the scores of simulated runs, by digest.
-
-    Raises:
-        RunFileError: the runs have different metrics or numbers of held-out examples.
-    """
-    known = [
-        {**side.finished, **{run.config.seed: scores[run.digest] for run in side.runs if run.digest in scores}}
-        for side in (first, second)
-    ]
-    pairs = tuple(Pair(seed, known[0][seed], known[1][seed]) for seed in sorted(known[0].keys() & known[1].keys()))
-    for pair in pairs:
-        if (pair.first.kind, pair.first.held_out) != (pair.second.kind, pair.second.held_out):
-            raise RunFileError("A and B are evaluated on different examples, so their results cannot be compared")
-    return tuple(pair for pair in pairs if None not in (value_of(pair.first, measure), value_of(pair.second, measure)))

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import multiprocessing
-import os
 import re
 import shlex
 import signal
-import warnings
 from collections.abc import Iterator
 from html import escape
 from pathlib import Path
-from typing import Any
 
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -24,17 +20,14 @@ from starlette.routing import Route
 
 from fedbus.agents.runtime.web import Listener, listening, serving
 from fedbus.agents.tools.analysis.report.write import VIEWER
-from fedbus.agents.tools.experiments.one_run import end_with
+from fedbus.agents.tools.experiments.child_processes import end_child, start_child
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.state_file import STATE
-from fedbus.agents.tools.simulation.workers import START_METHOD
 from fedbus.agents.tools.system.chromium import PageMissingError
 
 HOST = "127.0.0.1"
 """Only programs on this machine reach the server, because it asks for no token."""
 HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "X-Frame-Options": "DENY"}
-END_S = 5.0
-"""Seconds until a server that does not end is killed."""
 END_ANSWER_S = 60.0
 """Longest time in seconds that a request for changes waits for its answer. Firefox gives up after 300."""
 _RECORDING = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*\.jsonl\.gz")
@@ -102,36 +95,24 @@ def dashboard_of(folder: Path) -> Iterator[str]:
         PageMissingError: the dashboard has not been built.
     """
     page = page_of(folder)
-    context: Any = multiprocessing.get_context(START_METHOD)
     with listening(HOST, 0, hint="close another program") as listener:
-        process = context.Process(target=_serve, args=(folder, page, listener, os.getpid()), daemon=True)
-        with warnings.catch_warnings():
-            # Python warns of any thread. The server needs none of them.
-            warnings.simplefilter("ignore", DeprecationWarning)
-            process.start()
+        process = start_child(_serve, folder, page, listener, daemon=True)
         url = listener.url
     try:
         yield url
     finally:
         process.terminate()
-        process.join(END_S)
-        if process.is_alive():
-            process.kill()
-            process.join()
+        end_child(process)
 
 
-def _serve(folder: Path, page: str, listener: Listener, parent: int) -> None:
-    # Ctrl-C reaches all processes of the terminal. The parent ends this one itself.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    end_with(parent)
-    asyncio.run(_serve_until_terminated(folder, page, listener))
+def _serve(folder: Path, page: str, listener: Listener) -> None:
+    async def until_terminated() -> None:
+        ending, terminated = asyncio.Event(), asyncio.Event()
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
+        async with serving(application(folder, page, ending), listener, stop=ending):
+            await terminated.wait()
 
-
-async def _serve_until_terminated(folder: Path, page: str, listener: Listener) -> None:
-    ending, terminated = asyncio.Event(), asyncio.Event()
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
-    async with serving(application(folder, page, ending), listener, stop=ending):
-        await terminated.wait()
+    asyncio.run(until_terminated())
 
 
 def _file(path: Path) -> Response:

@@ -3,28 +3,23 @@
 from __future__ import annotations
 
 import multiprocessing
-import os
 import signal
 import time
-import warnings
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
-from typing import Any
 
 from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.tools.experiments.child_processes import END_S, end_child, start_child
 from fedbus.agents.tools.experiments.memory import available_memory, runs_that_fit
 from fedbus.agents.tools.experiments.one_run import RoundScored, RunEnded, run_in_process
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings, run_name
+from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
 from fedbus.agents.tools.experiments.scores import RunScores
 from fedbus.agents.tools.simulation.simulate import check_workers
-from fedbus.agents.tools.simulation.workers import START_METHOD
 
-END_S = 5.0
-"""Seconds until a process that does not end is killed."""
 STOP_CHECK_S = 0.2
 """Seconds between checks whether to stop, so that Ctrl-C seems immediate."""
 
@@ -147,7 +142,6 @@ class _Processes:
         self._available = available_memory()
         self._largest = 0
         """The most memory that a run has used so far, in bytes."""
-        self._context: Any = multiprocessing.get_context(START_METHOD)
 
     def __enter__(self) -> _Processes:
         return self
@@ -156,7 +150,7 @@ class _Processes:
         for running in self._running.values():
             running.process.terminate()
         for running in self._running.values():
-            _end(running.process)
+            end_child(running.process)
 
     @property
     def are_running(self) -> bool:
@@ -176,13 +170,8 @@ class _Processes:
 
     def start(self, run: PlannedRun, workers: int) -> PlannedRun:
         """Start a run with so many workers."""
-        here, there = self._context.Pipe(duplex=False)
-        arguments = (there, run, run_name(run), self._recordings.path_of(run), workers, os.getpid())
-        process = self._context.Process(target=run_in_process, args=arguments)
-        with warnings.catch_warnings():
-            # Python warns of any thread. A progress display has one, which the new process does not need.
-            warnings.simplefilter("ignore", DeprecationWarning)
-            process.start()
+        here, there = multiprocessing.Pipe(duplex=False)
+        process = start_child(run_in_process, there, run, self._recordings.path_of(run), workers)
         there.close()
         self._running[here] = _Running(run, process, workers, time.monotonic())
         return run
@@ -202,7 +191,7 @@ class _Processes:
             else:
                 del self._running[connection]
                 connection.close()
-                _end(running.process)
+                end_child(running.process)
                 yield self._done(running, message)
 
     def _done(self, running: _Running, ended: RunEnded) -> RunDone:
@@ -222,13 +211,6 @@ def share_of(free: int, waiting: int, fitting: int | None) -> int:
     """
     places = min(free, waiting) if fitting is None else min(free, waiting, fitting)
     return free // places if places > 0 else 0
-
-
-def _end(process: BaseProcess) -> None:
-    process.join(END_S)
-    if process.is_alive():
-        process.kill()
-        process.join()
 
 
 def _reason(process: BaseProcess) -> str:

@@ -8,7 +8,7 @@ from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.grid import Settings, flat
 from fedbus.agents.tools.experiments.scores import RunScores
 
-SHOWN = 5
+_SHOWN_SEEDS = 5
 """Seeds that a message lists."""
 DEFAULT_SEEDS = 10
 """Seeds of a comparison. With fewer, the interval is much wider."""
@@ -38,20 +38,20 @@ def seeds_to_compare(
             )
         if not first.keys() & second.keys():
             raise RunFileError(
-                f"A has {in_words(first)}, B has {in_words(second)}", hint="compare runs with the same seed"
+                f"A has {_listed(first)}, B has {_listed(second)}", hint="compare runs with the same seed"
             )
         return sorted(first.keys() & second.keys())
     letter, known = ("A", first) if first is not None else ("B", second)
     assert known is not None
     if missing := set(wanted or ()) - known.keys():
         raise RunFileError(
-            f"{letter} has finished with {in_words(known)}, so there is nothing to compare with {in_words(missing)}",
+            f"{letter} has finished with {_listed(known)}, so there is nothing to compare with {_listed(missing)}",
             hint="leave out the seeds, and those of the finished runs are used",
         )
     return sorted(known) if wanted is None else wanted
 
 
-def in_words(seeds: Collection[int]) -> str:
+def _listed(seeds: Collection[int]) -> str:
     """Return seeds as text, such as "seed 0" or "seeds 0, 1, 2"."""
-    shown = ", ".join(map(str, sorted(seeds)[:SHOWN])) + (", …" if len(seeds) > SHOWN else "")
+    shown = ", ".join(map(str, sorted(seeds)[:_SHOWN_SEEDS])) + (", …" if len(seeds) > _SHOWN_SEEDS else "")
     return f"seed{'s' if len(seeds) > 1 else ''} {shown}"

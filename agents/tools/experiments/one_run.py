@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import sys
-import threading
-import time
 import traceback
 from dataclasses import dataclass
 from multiprocessing.connection import Connection
@@ -16,14 +12,12 @@ from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.runtime.run_control.data_models import with_setting_names
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
+from fedbus.agents.tools.experiments.recordings import run_name
 from fedbus.agents.tools.experiments.user_accuracies import write_users
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, complete, simulate
 from fedbus.agents.tools.simulation.workers import use_one_thread
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
-
-PARENT_CHECK_S = 1.0
-"""Seconds between checks whether the parent process still runs. After it has ended, the result has no use."""
 
 
 @dataclass(frozen=True)
@@ -42,18 +36,14 @@ class RunEnded:
     problem: str = ""
 
 
-def run_in_process(connection: Connection, run: PlannedRun, name: str, path: Path, workers: int, parent: int) -> None:
+def run_in_process(connection: Connection, run: PlannedRun, path: Path, workers: int) -> None:
     """Simulate a run, write its summary to ``path``, and send each step through the connection.
 
     Args:
-        name: the run's name in the recording.
         workers: the largest number of processes that train.
-        parent: id of the process that reads the connection.
     """
-    # Ctrl-C reaches all processes of the terminal. The parent ends this one itself.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    end_with(parent)
     use_one_thread()
+    name = run_name(run)
 
     def watch(stored: Stored) -> None:
         if isinstance(data := stored.event.data, ModelEvaluated):
@@ -73,17 +63,6 @@ def run_in_process(connection: Connection, run: PlannedRun, name: str, path: Pat
     except Exception:
         problem = traceback.format_exc()
     connection.send(RunEnded(problem))
-
-
-def end_with(parent: int) -> None:
-    """End this process when its parent process ends, however that happens."""
-
-    def check() -> None:
-        while os.getppid() == parent:
-            time.sleep(PARENT_CHECK_S)
-        os._exit(1)
-
-    threading.Thread(target=check, daemon=True).start()
 
 
 def _memory(workers: int) -> int:

@@ -6,8 +6,15 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
-from fedbus.agents.tools.experiments.results import Measure, SweepResults
-from fedbus.agents.tools.experiments.text_table import as_latex, as_markdown, text_table
+from fedbus.agents.tools.analysis.text_tables import (
+    as_latex,
+    as_markdown,
+)
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.scores import (
+    Measure,
+)
+from fedbus.agents.tools.experiments.text_table import text_table
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import HEAD_BYTES, check_output
 
@@ -61,12 +68,10 @@ def safe_csv(table: ResultTable) -> str:
 
 
 def _text(cell: Any) -> Any:
-    return f"'{cell}" if isinstance(cell, str) and cell.startswith(FORMULA) and not _is_number(cell) else cell
-
-
-def _is_number(text: str) -> bool:
+    if not (isinstance(cell, str) and cell.startswith(FORMULA)):
+        return cell
     try:
-        float(text)
+        float(cell)
     except ValueError:
-        return False
-    return True
+        return f"'{cell}"
+    return cell

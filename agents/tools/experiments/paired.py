@@ -8,15 +8,16 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.metric import Metric
-from fedbus.agents.tools.experiments.results import Measure
+from fedbus.agents.tools.experiments.scores import (
+    Measure,
+    metric_for,
+)
 from fedbus.agents.tools.experiments.student_t import CONFIDENCE, detectable, margin, pairs_to_detect
 
 MIN_PAIRS = 3
 """Pairs from which an interval is given. With two, it would be more than ten times as wide as the difference."""
 DETECT = {"points": 0.005, "value": 0.01}
 """Difference that a larger comparison should show, if this one shows none: half a percentage point, or 0.01."""
-
-
 ROUNDING = 1e-12
 """Means below this are 0: float64 numbers up to 1 have rounding errors of about 1e-16 each."""
 MOST_DIGITS = 9
@@ -55,9 +56,7 @@ def paired_difference(first: Sequence[float], second: Sequence[float]) -> Paired
     mean = statistics.fmean(differences)
     if abs(mean) < ROUNDING:
         mean = 0.0
-    if len(differences) < 2:
-        return PairedDifference(len(differences), mean, 0.0)
-    deviation = statistics.stdev(differences)
+    deviation = statistics.stdev(differences) if len(differences) > 1 else 0.0
     if len(differences) < MIN_PAIRS:
         return PairedDifference(len(differences), mean, deviation)
     half = margin(deviation, len(differences))
@@ -70,14 +69,15 @@ def verdict(difference: PairedDifference, measure: Measure, metric: Metric, *, d
     Args:
         detect: the difference that a larger comparison should show. Default: see ``DETECT``.
     """
-    points = measure != "loss" and metric.is_percentage
+    points = metric_for(measure, metric).is_percentage
     if difference.mean == 0 and difference.deviation == 0:
-        return f"A and B do not differ: the difference is exactly 0 with {all_of(difference.pairs)}"
+        seeds = "one seed" if difference.pairs == 1 else f"all {difference.pairs} seeds"
+        return f"A and B do not differ: the difference is exactly 0 with {seeds}"
     if difference.mean == 0 and difference.low is None:
         return f"the mean difference is 0, but no interval is possible with fewer than {MIN_PAIRS} seeds"
     is_better = difference.mean < 0 if measure == "loss" else difference.mean > 0
     better, worse = ("B", "A") if is_better else ("A", "B")
-    size = in_units(abs(difference.mean), points=points)
+    size = _in_units(abs(difference.mean), points=points)
     if difference.low is None or difference.high is None:
         return (
             f"{better} is better than {worse} by {size} on average, but no interval is possible "
@@ -85,7 +85,7 @@ def verdict(difference: PairedDifference, measure: Measure, metric: Metric, *, d
         )
     if difference.is_shown:
         ends = sorted((abs(difference.low), abs(difference.high)))
-        low, high = (number_text(end, points=points) for end in ends)
+        low, high = (_number_text(end, points=points) for end in ends)
         return f"{better} is better by {size} ({low} to {high})"
     wanted = detect or DETECT["points" if points else "value"]
     return f"no difference shown; {_needed(difference, wanted, points=points)}"
@@ -93,38 +93,33 @@ def verdict(difference: PairedDifference, measure: Measure, metric: Metric, *, d
 
 def _needed(difference: PairedDifference, wanted: float, *, points: bool) -> str:
     needed = pairs_to_detect(wanted, difference.deviation)
-    size = in_units(wanted, points=points)
+    size = _in_units(wanted, points=points)
     if needed is None:
         return f"no reasonable number of seeds would detect {size}"
     if needed > difference.pairs:
         return f"about {needed} seeds would detect {size}"
     smallest = detectable(difference.deviation, difference.pairs)
-    return f"{number_of(difference.pairs, 'seeds')} detect differences from {in_units(smallest, points=points)}"
+    return f"{number_of(difference.pairs, 'seeds')} detect differences from {_in_units(smallest, points=points)}"
 
 
-def in_units(value: float, *, points: bool) -> str:
+def _in_units(value: float, *, points: bool) -> str:
     """Format a difference, such as "1.2 points" or "0.012"."""
-    return f"{number_text(value, points=points)}{' points' if points else ''}"
+    return f"{_number_text(value, points=points)}{' points' if points else ''}"
 
 
-def number_text(value: float, *, points: bool) -> str:
+def _number_text(value: float, *, points: bool) -> str:
     """Format a difference without its unit. Small ones get more digits, so that they are not shown as 0."""
     shown = 100 * value if points else value
     text = f"{shown:.1f}" if points else f"{shown:.3f}"
     return text if float(text) or not shown else f"{shown:.1g}"
 
 
-def all_of(seeds: int) -> str:
-    """Return "one seed" or "all 10 seeds"."""
-    return "one seed" if seeds == 1 else f"all {seeds} seeds"
-
-
 def interval_text(difference: PairedDifference, *, points: bool) -> str:
     """Return mean and interval of B minus A with their signs, such as "+1.2 points (95% interval +0.4 to +2.0)"."""
-    mean = in_signed_units(difference.mean, points=points) + (" points" if points else "")
+    mean = _in_signed_units(difference.mean, points=points) + (" points" if points else "")
     if difference.low is None or difference.high is None:
         return mean
-    low, high = (in_signed_units(end, points=points) for end in (difference.low, difference.high))
+    low, high = (_in_signed_units(end, points=points) for end in (difference.low, difference.high))
     return f"{mean} ({CONFIDENCE:.0%} interval {low} to {high})"
 
 
@@ -140,6 +135,6 @@ def column_texts(values: Sequence[float], *, points: bool) -> list[str]:
     return [f"{value:+.{digits}f}" if value else f"{value:.{digits}f}" for value in shown]
 
 
-def in_signed_units(value: float, *, points: bool) -> str:
+def _in_signed_units(value: float, *, points: bool) -> str:
     """Format a difference with its sign and without its unit."""
-    return f"{'-' if value < 0 else '+' if value > 0 else ''}{number_text(abs(value), points=points)}"
+    return f"{'-' if value < 0 else '+' if value > 0 else ''}{_number_text(abs(value), points=points)}"

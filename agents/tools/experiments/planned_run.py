@@ -122,14 +122,12 @@ def _labels_of(config: RunConfig) -> object:
     """Return what decides the labels, besides the data and the run's settings: a file or parameters on this machine."""
     match config.labelling.provider:
         case "recorded" if (file := LabellerSettings().labels_file) and file.is_file():
-            changed = file.stat()
-            return _digest_of_file(file, changed.st_mtime_ns, changed.st_size)
+            return _digest_of_file(file)
         case "openai":
             return LabellerSettings().request
         case "model":
             folder = Path(config.labelling.model)
-            changes = {path: path.stat() for path in sorted(folder.glob("*")) if path.is_file()}
-            files = {path.name: _digest_of_file(path, at.st_mtime_ns, at.st_size) for path, at in changes.items()}
+            files = {path.name: _digest_of_file(path) for path in sorted(folder.glob("*")) if path.is_file()}
             return {"files": files, "min_probability": LabellerSettings().min_probability}
     return None
 
@@ -142,11 +140,15 @@ def _digest_of_manifest(folder: Path) -> str:
             f"{folder} has no {MANIFEST_NAME}" if folder.exists() else f"{folder} does not exist",
             hint="fedbus data prepare writes datasets, and fedbus artifacts build writes models",
         )
+    return _digest_of_file(path)
+
+
+def _digest_of_file(path: Path) -> str:
+    """Return the SHA-256 of a file. It is computed again only if the file's time or size has changed."""
     changed = path.stat()
-    return _digest_of_file(path, changed.st_mtime_ns, changed.st_size)
+    return _cached_digest(path, changed.st_mtime_ns, changed.st_size)
 
 
 @functools.lru_cache(maxsize=256)
-def _digest_of_file(path: Path, changed_ns: int, size: int) -> str:
-    """Return the SHA-256 of a file. It is computed again if time or size have changed."""
+def _cached_digest(path: Path, changed_ns: int, size: int) -> str:
     return sha256_of(path)

@@ -41,7 +41,7 @@ class ExperimentProgress:
     _left: float = 0.0
 
     def __post_init__(self) -> None:
-        self._left = sum(map(work_of, {run.digest: run for run in self.runs}.values()))
+        self._left = sum(map(_work_of, {run.digest: run for run in self.runs}.values()))
 
     @property
     def total(self) -> int:
@@ -53,6 +53,12 @@ class ExperimentProgress:
         """The number of different runs that have ended."""
         return len(self.scores) + len(self.problems)
 
+    @property
+    def problems_by_name(self) -> dict[str, str]:
+        """Why runs failed, by their names."""
+        names = {run.digest: run.name for run in self.runs}
+        return {names[digest]: why for digest, why in self.problems.items()}
+
     def apply(self, step: Step) -> None:
         """Apply a step of the execution."""
         digest = step.run.digest
@@ -62,7 +68,7 @@ class ExperimentProgress:
             case RunAdvanced():
                 self.running[digest] = RunProgress(step.run, step.round, step.score)
             case RunDone():
-                work = work_of(step.run)
+                work = _work_of(step.run)
                 self._left -= work
                 if self.running.pop(digest, None) is None:
                     self.reused += 1
@@ -82,7 +88,7 @@ class ExperimentProgress:
             elapsed_s: seconds since the first run began.
         """
         partly = sum(
-            work_of(each.run) * min(1.0, each.round / each.run.config.rounds) for each in self.running.values()
+            _work_of(each.run) * min(1.0, each.round / each.run.config.rounds) for each in self.running.values()
         )
         done = self._done + partly
         return elapsed_s * max(0.0, self._left - partly) / done if done > 0 else None
@@ -98,7 +104,7 @@ class ExperimentProgress:
         return f"{self.ended}/{self.total} {done.run.name}: {result}"
 
 
-def work_of(run: PlannedRun) -> float:
+def _work_of(run: PlannedRun) -> float:
     """Return how much a run trains: examples, over all rounds and epochs."""
     config = run.config
     return config.rounds * config.users * config.fraction * config.images_per_user * config.training.epochs

@@ -3,49 +3,23 @@
 from __future__ import annotations
 
 import hashlib
-import statistics
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Literal, NamedTuple, get_args
+from typing import Any
 
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.tools.analysis.tables import ResultTable
-from fedbus.agents.tools.experiments.scores import RunScores
+from fedbus.agents.tools.experiments.scores import (
+    MEASURES,
+    Measure,
+    RunScores,
+    Spread,
+    common_metric,
+    metric_for,
+    spread_of,
+)
 from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry
-
-Measure = Literal["final", "best", "loss", "late", "users"]
-"""What a table or a comparison shows: accuracy after the last round, the best of all rounds, the last loss, the mean
-accuracy of the last ten rounds, or the mean accuracy of the users on their held-back examples."""
-MEASURES: tuple[Measure, ...] = get_args(Measure)
-
-
-class Spread(NamedTuple):
-    """Mean and sample standard deviation of some values. A single value has no standard deviation."""
-
-    mean: float
-    deviation: float | None
-    seeds: int
-
-
-def spread_of(values: Sequence[float]) -> Spread | None:
-    """Return mean and standard deviation, or None without any value."""
-    if not values:
-        return None
-    return Spread(statistics.fmean(values), statistics.stdev(values) if len(values) > 1 else None, len(values))
-
-
-def value_of(scores: RunScores, measure: Measure) -> float | None:
-    """Return one of a run's scores, or None if it was not measured."""
-    match measure:
-        case "final" | "best" | "loss" | "late" | "users":
-            return getattr(scores, measure)  # type: ignore[no-any-return]
-
-
-def common_metric(scores: Iterable[RunScores]) -> Metric:
-    """Return the metric of these runs. Several task types have nothing in common but that more is better."""
-    metrics = {each.metric for each in scores}
-    return metrics.pop() if len(metrics) == 1 else Metric("score", "score", False)
 
 
 @dataclass(frozen=True)
@@ -73,23 +47,15 @@ class SweepResults:
     def spread(self, entry: SweepEntry, measure: Measure) -> Spread | None:
         """Return mean and standard deviation of a measure over the finished seeds."""
         finished = [self.scores[run.digest] for run in entry.runs if run.digest in self.scores]
-        return spread_of([value for scores in finished if (value := value_of(scores, measure)) is not None])
+        return spread_of([value for scores in finished if (value := scores.of(measure)) is not None])
 
-    @property
-    def measures_users(self) -> bool:
-        """Whether a run has measured the accuracy of its users."""
-        return any(scores.users is not None for scores in self.scores.values())
-
-    @property
-    def has_personal(self) -> bool:
-        """Whether a run has trained personal models."""
-        return any(scores.has_personal for scores in self.scores.values())
-
-    def best(self, measure: Measure) -> tuple[SweepEntry, Spread] | None:
-        """Return the combination of settings with the best mean of a measure, or None without any result."""
-        known = [(entry, spread) for entry in self.sweep.entries if (spread := self.spread(entry, measure))]
-        sign = -1 if measure == "loss" else 1
-        return max(known, key=lambda pair: sign * pair[1].mean, default=None)
+    def best_so_far(self, measure: Measure) -> str:
+        """Return a text with the settings that have the best mean of a measure, or an empty text without any result."""
+        known = [(entry, spread.mean) for entry in self.sweep.entries if (spread := self.spread(entry, measure))]
+        if not known:
+            return ""
+        entry, mean = (min if measure == "loss" else max)(known, key=lambda pair: pair[1])
+        return f"best so far: {entry.name or 'this run'}, {metric_for(measure, self.metric).named(mean)}"
 
     def _settings(self, entry: SweepEntry, *, typed: bool) -> Sequence[Any]:
         if not typed:
@@ -102,11 +68,10 @@ class SweepResults:
         Args:
             typed: whether the settings keep their types. Otherwise, they are texts, as in ``text_table``.
         """
-        key = self.metric.key
         columns: dict[str, type] = {each.name: each.kind if typed else str for each in self.sweep.dimensions}
         columns["seeds"] = int
-        for measure in (f"final_{key}", f"best_{key}", "final_loss", f"late_{key}", f"users_{key}"):
-            columns |= {f"{measure}_mean": float, f"{measure}_std": float}
+        for key in (metric_for(measure, self.metric).key for measure in MEASURES):
+            columns |= {f"{key}_mean": float, f"{key}_std": float}
         rows = []
         for entry in self.sweep.entries:
             spreads = [self.spread(entry, measure) for measure in MEASURES]

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import statistics
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Literal, NamedTuple, get_args
 
 from pydantic_core import from_json
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import REGRESSION, RunConfig
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.metric import Metric, metric_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.user_accuracies import mean_of_users
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.recording.formats import upgrade_event
@@ -26,6 +28,10 @@ LATE_ROUNDS = 10
 """Number of last rounds whose mean accuracy is ``late``, as papers report it for runs that swing between rounds."""
 HEAD = 2_000
 """Bytes at the beginning of a line that contain the event's type."""
+Measure = Literal["final", "best", "loss", "late", "users"]
+"""What a table or a comparison shows: accuracy after the last round, the best of all rounds, the last loss, the mean
+accuracy of the last ten rounds, or the mean accuracy of the users on their held-back examples."""
+MEASURES: tuple[Measure, ...] = get_args(Measure)
 
 
 @dataclass(frozen=True)
@@ -69,6 +75,11 @@ class RunScores:
     def metric(self) -> Metric:
         """Accuracy, or R² if the model estimates a quantity."""
         return metric_of(self.kind)
+
+    def of(self, measure: Measure) -> float | None:
+        """Return one of the scores, or None if it was not measured."""
+        value: float | None = getattr(self, measure)
+        return value
 
 
 def size_of(config: RunConfig) -> tuple[int, int, int]:
@@ -128,3 +139,66 @@ def scores_of(started: RunStarted, finished: RunFinished, evaluated: Sequence[Mo
         size=size_of(started.config),
         best_is_independent=best.halves is not None,
     )
+
+
+class Spread(NamedTuple):
+    """Mean and sample standard deviation of some values. A single value has no standard deviation."""
+
+    mean: float
+    deviation: float | None
+    seeds: int
+
+
+def spread_of(values: Sequence[float]) -> Spread | None:
+    """Return mean and standard deviation, or None without any value."""
+    if not values:
+        return None
+    return Spread(statistics.fmean(values), statistics.stdev(values) if len(values) > 1 else None, len(values))
+
+
+def common_metric(scores: Iterable[RunScores]) -> Metric:
+    """Return the metric of these runs. Several task types have nothing in common but that more is better."""
+    metrics = {each.metric for each in scores}
+    return metrics.pop() if len(metrics) == 1 else Metric("score", "score", False)
+
+
+def metric_for(measure: Measure, metric: Metric) -> Metric:
+    """Return how a measure is named and formatted in runs with this metric, such as "best accuracy" in percent."""
+    if measure == "loss":
+        return Metric("final loss", "final_loss", False)
+    name = "users'" if measure == "users" else measure
+    return Metric(f"{name} {metric.name}", f"{measure}_{metric.key}", metric.is_percentage)
+
+
+def choose_measure(
+    wanted: Measure | None, groups: Sequence[Sequence[RunConfig | RunScores]], report: Callable[[str], object]
+) -> Measure:
+    """Return the measure to show. Default: ``users`` if there are personal models and it can be measured.
+
+    Args:
+        groups: the planned and finished runs of a sweep, or those of each method of a comparison.
+        report: called with a warning if the measure leaves out the users' personal models.
+
+    Raises:
+        RunFileError: ``users`` is wanted, and a group has no run that measures it.
+    """
+    is_measured = all(any(map(_measures_users, group)) for group in groups)
+    is_personal = any(
+        run.has_personal if isinstance(run, RunScores) else run.training.has_personal_models
+        for group in groups
+        for run in group
+    )
+    how = "simulate with held_back = 0.2, which keeps a fifth of each user's examples for it"
+    if wanted == "users" and not is_measured:
+        raise RunFileError("the accuracy of the users is not measured in these runs", hint=how)
+    measure = wanted or ("users" if is_personal and is_measured else "final")
+    if is_personal and measure != "users":
+        report(
+            "The users have personal models, but the accuracy is that of the shared model. To see the accuracy of the "
+            f"users' own models, {'the metric users shows it' if is_measured else how}."
+        )
+    return measure
+
+
+def _measures_users(run: RunConfig | RunScores) -> bool:
+    return run.users is not None if isinstance(run, RunScores) else run.held_back > 0 and run.kind != REGRESSION

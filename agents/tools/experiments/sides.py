@@ -31,7 +31,7 @@ FORMS = (
 
 @dataclass(frozen=True)
 class Side:
-    """One side of a comparison.
+    """One of the two methods that a comparison calls A and B.
 
     Attributes:
         name: how messages call it.
@@ -44,6 +44,13 @@ class Side:
     runs: tuple[PlannedRun, ...] = ()
     finished: Mapping[int, RunScores] = field(default_factory=dict)
     earlier: Path | None = None
+
+    def scores_by_seed(self, simulated: Mapping[str, RunScores]) -> dict[int, RunScores]:
+        """Return the scores of all finished runs. ``simulated`` has those of the planned runs, by digest."""
+        return {
+            **self.finished,
+            **{run.config.seed: simulated[run.digest] for run in self.runs if run.digest in simulated},
+        }
 
 
 def both_sides(

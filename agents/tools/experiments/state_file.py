@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from pydantic import Field, ValidationError
 
@@ -13,7 +13,11 @@ from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import Measure, common_metric
+from fedbus.agents.tools.experiments.scores import (
+    MEASURES,
+    Measure,
+    common_metric,
+)
 from fedbus.agents.tools.experiments.sweep_file import Sweep
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
@@ -73,40 +77,6 @@ class SweepState(Frozen):
     entries: tuple[EntryState, ...]
 
 
-def state_of(
-    name: str,
-    sweep: Sweep,
-    progress: ExperimentProgress,
-    recordings: RunRecordings,
-    *,
-    is_over: bool,
-    remaining_s: float | None = None,
-    measure: Measure = "final",
-) -> SweepState:
-    """Return the state of a sweep."""
-    metric = common_metric(progress.scores.values())
-    return SweepState(
-        name=name,
-        is_over=is_over,
-        remaining_s=remaining_s,
-        metric=metric.name,
-        is_percentage=metric.is_percentage,
-        measure=measure,
-        dimensions=tuple(dimension.name for dimension in sweep.dimensions),
-        rows=sweep.rows,
-        columns=sweep.columns,
-        entries=tuple(
-            EntryState(
-                name=entry.name,
-                labels=entry.labels,
-                rounds=entry.runs[0].config.rounds,
-                runs=tuple(_run_state(run, progress, recordings) for run in entry.runs),
-            )
-            for entry in sweep.entries
-        ),
-    )
-
-
 class StateWriter:
     """Writes the state of a sweep into its folder, at most once every ``WRITE_S`` seconds."""
 
@@ -123,10 +93,27 @@ class StateWriter:
         if now - self._written < WRITE_S and not is_over:
             return
         self._written = now
-        left = None if is_over else progress.remaining_s(now - self._began)
-        name = self._folder.resolve().name
-        state = state_of(
-            name, self._sweep, progress, self._recordings, is_over=is_over, remaining_s=left, measure=self._measure
+        sweep, metric = self._sweep, common_metric(progress.scores.values())
+        entries = (
+            EntryState(
+                name=entry.name,
+                labels=entry.labels,
+                rounds=entry.runs[0].config.rounds,
+                runs=tuple(_run_state(run, progress, self._recordings) for run in entry.runs),
+            )
+            for entry in sweep.entries
+        )
+        state = SweepState(
+            name=self._folder.resolve().name,
+            is_over=is_over,
+            remaining_s=None if is_over else progress.remaining_s(now - self._began),
+            metric=metric.name,
+            is_percentage=metric.is_percentage,
+            measure=self._measure,
+            dimensions=tuple(dimension.name for dimension in sweep.dimensions),
+            rows=sweep.rows,
+            columns=sweep.columns,
+            entries=tuple(entries),
         )
         write_atomically(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)
 
@@ -152,18 +139,10 @@ def read_state(folder: Path) -> SweepState:
 def _run_state(run: PlannedRun, progress: ExperimentProgress, recordings: RunRecordings) -> RunState:
     seed = run.config.seed
     if scores := progress.scores.get(run.digest):
-        path = recordings.find(run)
+        recording = f"{recordings.folder.name}/{path.name}" if (path := recordings.find(run)) else ""
+        measured: dict[str, Any] = {measure: scores.of(measure) for measure in MEASURES}
         return RunState(
-            seed=seed,
-            state="done",
-            round=scores.rounds,
-            score=scores.final,
-            final=scores.final,
-            best=scores.best,
-            loss=scores.loss,
-            late=scores.late,
-            users=scores.users,
-            recording="" if path is None else f"{recordings.folder.name}/{path.name}",
+            seed=seed, state="done", round=scores.rounds, score=scores.final, recording=recording, **measured
         )
     if problem := progress.problems.get(run.digest):
         return RunState(seed=seed, state="failed", problem=problem)

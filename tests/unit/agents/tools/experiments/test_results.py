@@ -12,10 +12,11 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame, as_pandas, as_polars
+from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
 from fedbus.agents.tools.experiments.outputs import safe_csv, write_tables
-from fedbus.agents.tools.experiments.results import SweepResults, spread_of
-from fedbus.agents.tools.experiments.scores import scores_of
-from fedbus.agents.tools.experiments.text_table import as_latex, as_markdown, text_table
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.scores import scores_of, spread_of
+from fedbus.agents.tools.experiments.text_table import text_table
 from fedbus.bus.process.outputs import HEAD_BYTES, OutputTakenError
 from fedbus.testing import simulate
 from tests.unit.agents.tools.experiments.made_up import results, scores

@@ -15,13 +15,9 @@ from fedbus.agents.tools.experiments.comparison import (
     MIXED_BEST,
     Comparison,
     check_sides,
-    measure_for,
-    pairs_of,
-    runs_of,
 )
 from fedbus.agents.tools.experiments.finished_sides import seeds_to_compare
-from fedbus.agents.tools.experiments.results import Measure
-from fedbus.agents.tools.experiments.scores import RunScores
+from fedbus.agents.tools.experiments.scores import Measure, RunScores, choose_measure
 from fedbus.agents.tools.experiments.sides import Side, both_sides
 from tests.small_data import few_held_out
 from tests.unit.agents.tools.experiments.made_up import scores
@@ -29,6 +25,12 @@ from tests.unit.agents.tools.experiments.made_up import scores
 
 def sides(first: str, second: str, seeds: int = 2, **options: Any) -> tuple[Side, Side]:
     return both_sides((first, second), range(seeds), folder=Path(), options=options)
+
+
+def measure_for(wanted: Measure | None, *both: Side) -> tuple[Measure, str]:
+    notes: list[str] = []
+    runs = [[*(run.config for run in side.runs), *side.finished.values()] for side in both]
+    return choose_measure(wanted, runs, notes.append), "".join(notes)
 
 
 def test_changes_are_named_as_in_run_files_or_by_their_last_part():
@@ -60,7 +62,7 @@ def test_strategies_changes_and_files_become_runs_with_the_same_seeds(tmp_path: 
     first, second = sides("fedadam", f"{tmp_path}/b.toml", rounds=1)
     assert [run.config.strategy for run in first.runs] == ["fedadam"] * 2
     assert [(run.config.users, run.config.rounds, run.config.seed) for run in second.runs] == [(3, 1, 0), (3, 1, 1)]
-    assert [run.config.seed for run in runs_of(first, second)] == [0, 0, 1, 1]
+    assert [run.config.seed for run in Comparison(first, second).runs] == [0, 0, 1, 1]
 
 
 def test_a_method_cannot_have_a_seed_of_its_own():
@@ -104,7 +106,7 @@ def test_runs_that_are_evaluated_on_other_examples_cannot_be_compared():
 def test_only_seeds_that_both_have_finished_are_paired():
     first = Side("a", finished={seed: scores(0.5, seed=seed) for seed in (0, 1, 2)})
     second = Side("b", finished={seed: scores(0.6, seed=seed, dataset="e") for seed in (1, 2, 3)})
-    comparison = Comparison(first, second, pairs_of(first, second, {}))
+    comparison = Comparison(first, second)
     assert [pair.seed for pair in comparison.pairs] == [1, 2]
     assert comparison.texts()[0] == ("1", "50.0%", "60.0%", "+10.0")
     assert "train on different examples" in comparison.notes[0]
@@ -115,10 +117,10 @@ def test_personal_models_are_compared_by_the_accuracy_of_their_users():
     personal = Side("b", finished={0: scores(0.5, users=0.8, has_personal=True)})
     measure, note = measure_for(None, shared, personal)
     assert (measure, note) == ("users", "")
-    comparison = Comparison(shared, personal, pairs_of(shared, personal, {}, measure), measure)
+    comparison = Comparison(shared, personal, measure)
     assert comparison.texts() == [("0", "40.0%", "80.0%", "+40.0")]
     assert comparison.notes == ["A and B end with the same shared models, bit for bit."]
-    as_shared = Comparison(shared, personal, comparison.pairs)
+    as_shared = Comparison(shared, personal)
     assert "those of the shared model" in as_shared.notes[1]
 
 
@@ -127,7 +129,7 @@ def test_best_accuracies_of_two_definitions_are_not_compared_without_a_note():
 
     def notes(first: RunScores, second: RunScores, measure: Measure = "best") -> list[str]:
         a, b = Side("a", finished={0: first}), Side("b", finished={0: second})
-        return Comparison(a, b, pairs_of(a, b, {}, measure), measure).notes
+        return Comparison(a, b, measure).notes
 
     assert notes(old, new) == notes(new, old) == [MIXED_BEST]
     assert (
@@ -143,7 +145,7 @@ def test_what_the_accuracy_does_not_show_is_said_before_the_start():
     assert measure == "final"
     assert "held_back = 0.2" in note
     assert measure_for(None, *sides("fedavg", "ditto=0.1", held_back=0.2)) == ("users", "")
-    assert "metric users" in measure_for("best", *sides("fedavg", "ditto=0.1", held_back=0.2)).note
+    assert "metric users" in measure_for("best", *sides("fedavg", "ditto=0.1", held_back=0.2))[1]
     assert measure_for(None, *sides("fedavg", "fedadam", held_back=0.2)) == ("final", "")
     with pytest.raises(RunFileError, match="not measured"):
         measure_for("users", *sides("fedavg", "held_back=0.2"))
@@ -152,7 +154,7 @@ def test_what_the_accuracy_does_not_show_is_said_before_the_start():
 def test_other_metrics_cannot_be_compared():
     first, second = (Side(kind, finished={0: scores(0.5, kind=kind)}) for kind in ("regression", "text-classification"))
     with pytest.raises(RunFileError, match="cannot be compared"):
-        pairs_of(first, second, {})
+        _ = Comparison(first, second).pairs
 
 
 def test_finished_sides_decide_the_seeds():

@@ -7,7 +7,7 @@ from pathlib import Path
 from fedbus.agents.tools.experiments.execution import RunDone
 from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import MEASURES, value_of
+from fedbus.agents.tools.experiments.scores import MEASURES
 from fedbus.agents.tools.experiments.state_file import STATE, StateWriter, read_state
 from tests.unit.agents.tools.experiments.made_up import results, scores
 
@@ -22,7 +22,7 @@ def test_the_state_has_the_chosen_measure_and_all_scores(tmp_path: Path):
     assert state.measure == "users"
     run = state.entries[0].runs[0]
     assert {measure: getattr(run, measure) for measure in MEASURES} == {
-        measure: value_of(finished, measure) for measure in MEASURES
+        measure: finished.of(measure) for measure in MEASURES
     }
 
 

@@ -1,0 +1,122 @@
+"""Format tables of texts for people: for the terminal, and as Markdown, LaTeX or HTML."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from html import escape
+from typing import Any, NamedTuple
+
+from rich import box
+from rich.table import Table
+
+NONE = "–"
+"""Shown instead of a missing value."""
+_MARKDOWN = re.compile(r"([\\`*_\[\]<>|~$&])")
+_LATEX_OPTION = re.compile(r"^ *([\[*])")
+_LATEX = {
+    "\\": r"\textbackslash{}",
+    "~": r"\textasciitilde{}",
+    "^": r"\textasciicircum{}",
+    "<": r"\textless{}",
+    ">": r"\textgreater{}",
+    "|": r"\textbar{}",
+    '"': r"\textquotedbl{}",
+    "±": r"$\pm$",
+    "²": r"\textsuperscript{2}",
+    "–": "--",
+    **{character: f"\\{character}" for character in "&%$#_{}"},
+}
+
+
+class TextTable(NamedTuple):
+    """A table of texts. The first ``labels`` columns name the rows, and the others have results."""
+
+    caption: str
+    headings: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    labels: int = 1
+
+
+def ruled_table(
+    headings: Sequence[str], rows: Iterable[Sequence[Any]] = (), sides: str = "<>", **options: Any
+) -> Table:
+    """Return a table of results for the terminal, with a rule below its headings.
+
+    Args:
+        sides: ``<`` for each left-aligned column and ``>`` for each right-aligned one. The last one is repeated.
+        options: further arguments of rich's ``Table``.
+    """
+    return _filled(Table(**{"box": box.SIMPLE_HEAD, "show_edge": False, **options}), headings, rows, sides)
+
+
+def plain_table(headings: Sequence[str], rows: Iterable[Sequence[Any]] = (), sides: str = "<", **options: Any) -> Table:
+    """Return a list for the terminal, in which long texts wrap. The arguments are those of ``ruled_table``."""
+    return _filled(Table(box=None, pad_edge=False, header_style="dim", **options), headings, rows, sides, "fold")
+
+
+def _filled(
+    table: Table, headings: Sequence[str], rows: Iterable[Sequence[Any]], sides: str, overflow: Any = "ellipsis"
+) -> Table:
+    for heading, side in zip(headings, sides.ljust(len(headings), sides[-1]), strict=False):
+        table.add_column(heading, justify="left" if side == "<" else "right", overflow=overflow)
+    for row in rows:
+        table.add_row(*row)
+    return table
+
+
+def as_html(table: TextTable) -> str:
+    """Return the table as HTML, for notebooks. Its texts stay text."""
+    head = "".join(f"<th>{escape(heading)}</th>" for heading in table.headings)
+    body = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in table.rows)
+    caption = f"<caption>{escape(table.caption)}</caption>"
+    return f"<table>{caption}<thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>"
+
+
+def as_markdown(table: TextTable) -> str:
+    """Return the table as Markdown. Its texts stay text."""
+    lines = [[_markdown(cell) for cell in row] for row in (table.headings, *table.rows)]
+    widths = [max(3, *map(len, column)) for column in zip(*lines, strict=True)]
+    rule = ["-" * width if at < table.labels else "-" * (width - 1) + ":" for at, width in enumerate(widths)]
+    padded = [
+        [f"{cell:{'<' if at < table.labels else '>'}{widths[at]}}" for at, cell in enumerate(row)] for row in lines
+    ]
+    text = "".join(f"| {' | '.join(row)} |\n" for row in (padded[0], rule, *padded[1:]))
+    return f"{text}\n{_markdown(table.caption)}\n"
+
+
+def as_latex(table: TextTable) -> str:
+    """Return the table as LaTeX, for the package booktabs. Its texts stay text."""
+    header, *rows = [_latex_row(row) for row in (table.headings, *table.rows)]
+    columns = "l" * table.labels + "r" * (len(table.headings) - table.labels)
+    lines = [
+        f"% {_latex(table.caption)}",
+        r"% \usepackage{booktabs}",
+        rf"\begin{{tabular}}{{{columns}}}",
+        r"\toprule",
+        header,
+        r"\midrule",
+        *rows,
+        r"\bottomrule",
+        r"\end{tabular}",
+    ]
+    return "\n".join(lines) + "\n"
+
+
+def _markdown(text: str) -> str:
+    return _MARKDOWN.sub(r"\\\1", _one_line(text))
+
+
+def _latex(text: str) -> str:
+    return "".join(_LATEX.get(character, character) for character in _one_line(text))
+
+
+def _latex_row(cells: Sequence[str]) -> str:
+    text = " & ".join(map(_latex, cells))
+    # After the end of a row or a rule, LaTeX would read these characters as an option of that command.
+    return _LATEX_OPTION.sub(r"{\1}", text) + r" \\"
+
+
+def _one_line(text: str) -> str:
+    """Replace control characters and line breaks, which would end a row."""
+    return "".join(character if character.isprintable() else " " for character in text)
