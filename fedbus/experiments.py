@@ -22,19 +22,16 @@ from fedbus.agents.tools.analysis.text_tables import (
 )
 from fedbus.agents.tools.experiments import comparison as comparisons
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds
-from fedbus.agents.tools.experiments.execution import RunDone, simulate_runs
-from fedbus.agents.tools.experiments.outputs import write_tables
+from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, simulate_runs
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_tables
 from fedbus.agents.tools.experiments.scores import (
     Measure,
     choose_measure,
 )
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of
-from fedbus.agents.tools.experiments.text_table import text_table
 from fedbus.bus.process.folders import temporary_folder
 from fedbus.results import RunFailedError
 from fedbus.run_settings import Settings, file_of_arguments, with_sources

@@ -24,13 +24,12 @@ from fedbus.agents.tools.experiments.comparison import (
     Comparison,
     plan_comparison,
 )
-from fedbus.agents.tools.experiments.finished_sides import DEFAULT_SEEDS
 from fedbus.agents.tools.experiments.grid import Settings
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.scores import (
     MEASURES,
 )
-from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
+from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS
 
 METHOD = (
     'a strategy (fedavgm), changes ("proximal=0.1 epochs=2"), a run file, FILE.toml:ENTRY of a sweep, or its folder'

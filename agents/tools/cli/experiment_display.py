@@ -13,9 +13,8 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.tools.cli.console import errors, one_line
 from fedbus.agents.tools.cli.interruption import Interruption
 from fedbus.agents.tools.cli.terminal_layout import bar, clock, is_plain
-from fedbus.agents.tools.experiments.execution import RunDone, RunElsewhere, Step, simulate_runs
+from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, RunElsewhere, Step, simulate_runs
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 
 BAR = 24

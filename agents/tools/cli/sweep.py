@@ -17,9 +17,8 @@ from fedbus.agents.tools.analysis.text_tables import (
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.long_running import INTERRUPTED
-from fedbus.agents.tools.experiments.outputs import check_tables, write_tables
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results import SweepResults, check_tables, text_table, write_tables
 from fedbus.agents.tools.experiments.scores import (
     MEASURES,
     Measure,
@@ -28,7 +27,6 @@ from fedbus.agents.tools.experiments.scores import (
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.agents.tools.experiments.state_file import StateWriter
 from fedbus.agents.tools.experiments.sweep_file import Sweep, read_sweep_file
-from fedbus.agents.tools.experiments.text_table import text_table
 
 
 def sweep(

@@ -174,8 +174,7 @@ def plan_comparison(
     sides = both_sides(methods, chosen, folder=Path(), options=options, models=DataModels(report))
     if differences := check_sides(*sides):
         report(differences)
-    runs = [[*(run.config for run in side.runs), *side.finished.values()] for side in sides]
-    return Comparison(*sides, choose_measure(measure, runs, report))
+    return Comparison(*sides, choose_measure(measure, [side.configs_or_scores for side in sides], report))
 
 
 def check_sides(first: Side, second: Side) -> str:

@@ -1,24 +1,37 @@
-"""Simulate the runs of an experiment in parallel, as cores and memory allow."""
+"""Simulate the runs of an experiment in parallel, as cores and memory allow, and follow their progress.
+
+Each run has a process of its own, which sends its scores through a pipe and writes the run's recording.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import multiprocessing
+import re
 import signal
+import sys
 import time
+import traceback
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
+from pathlib import Path
 
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.runtime.run_control.data_models import with_setting_names
+from fedbus.agents.tools.analysis.report.table import duration
+from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.experiments.child_processes import END_S, end_child, start_child
-from fedbus.agents.tools.experiments.memory import available_memory, runs_that_fit
-from fedbus.agents.tools.experiments.one_run import RoundScored, RunEnded, run_in_process
-from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
-from fedbus.agents.tools.experiments.scores import RunScores
-from fedbus.agents.tools.simulation.simulate import check_workers
+from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
+from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings, run_name
+from fedbus.agents.tools.experiments.scores import RunScores, write_users
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, check_workers, complete, simulate
+from fedbus.agents.tools.simulation.workers import use_one_thread
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.envelope import Stored
 
 STOP_CHECK_S = 0.2
 """Seconds between checks whether to stop, so that Ctrl-C seems immediate."""
@@ -171,7 +184,7 @@ class _Processes:
     def start(self, run: PlannedRun, workers: int) -> PlannedRun:
         """Start a run with so many workers."""
         here, there = multiprocessing.Pipe(duplex=False)
-        process = start_child(run_in_process, there, run, self._recordings.path_of(run), workers)
+        process = start_child(_run_in_process, there, run, self._recordings.path_of(run), workers)
         there.close()
         self._running[here] = _Running(run, process, workers, time.monotonic())
         return run
@@ -184,8 +197,8 @@ class _Processes:
             try:
                 message = connection.recv()
             except EOFError:
-                message = RunEnded(_reason(running.process))
-            if isinstance(message, RoundScored):
+                message = _RunEnded(_reason(running.process))
+            if isinstance(message, _RoundScored):
                 self._largest = max(self._largest, message.memory)
                 yield RunAdvanced(running.run, message.round, message.score)
             else:
@@ -194,7 +207,7 @@ class _Processes:
                 end_child(running.process)
                 yield self._done(running, message)
 
-    def _done(self, running: _Running, ended: RunEnded) -> RunDone:
+    def _done(self, running: _Running, ended: _RunEnded) -> RunDone:
         if not ended.problem:
             self._recordings.add(running.run)
         scores = None if ended.problem else self._recordings.scores(running.run)
@@ -219,3 +232,191 @@ def _reason(process: BaseProcess) -> str:
     if process.exitcode == -signal.SIGKILL:
         return "its process was killed, probably because the memory was exhausted: use fewer --workers"
     return f"its process ended with exit code {process.exitcode}"
+
+
+@dataclass(frozen=True)
+class _RoundScored:
+    """A round has a model with this accuracy or R². ``memory`` is the largest use of memory so far, in bytes."""
+
+    round: int
+    score: float
+    memory: int
+
+
+@dataclass(frozen=True)
+class _RunEnded:
+    """The run has ended, and its recording is written, unless ``problem`` says why not."""
+
+    problem: str = ""
+
+
+def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers: int) -> None:
+    """Simulate a run, write its summary to ``path``, and send each step through the connection.
+
+    Args:
+        workers: the largest number of processes that train.
+    """
+    use_one_thread()
+    name = run_name(run)
+
+    def watch(stored: Stored) -> None:
+        if isinstance(data := stored.event.data, ModelEvaluated):
+            connection.send(_RoundScored(data.round, data.updated.value, _memory(workers)))
+
+    options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch)
+    try:
+        simulated = simulate(name, run.config, run.sources, options)
+        problem = "" if simulated.finished.status == "completed" else simulated.finished.reason or "it failed"
+        if not problem:
+            if run.config.held_back:
+                # First, so that a recording of such a run always has this file.
+                write_users(simulated, path, workers)
+            complete(record_run(simulated.bus, name, path, include="summary"))
+    except FedbusError as error:
+        problem = with_setting_names(f"{error.message} ({error.hint})" if error.hint else error.message)
+    except Exception:
+        problem = traceback.format_exc()
+    connection.send(_RunEnded(problem))
+
+
+def _memory(workers: int) -> int:
+    """Return the largest use of memory so far. Each worker process is counted like this one."""
+    if sys.platform == "win32":
+        return 0
+    import resource
+
+    used = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+    return used * (1 + workers if workers > 1 else 1)
+
+
+MARGIN = 1.25
+"""Factor for the measured memory of a run, because its log grows with each round."""
+_AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
+_FILE_CACHE = re.compile(r"^(?:in)?active_file (\d+)$", re.MULTILINE)
+
+
+def available_memory(proc: Path = Path("/proc/meminfo"), group: Path = Path("/sys/fs/cgroup")) -> int | None:
+    """Return the bytes that this process and its children may still use, or None if the system does not tell.
+
+    Args:
+        proc: Linux's file with the machine's memory.
+        group: folder with the limit of this container, if it has one.
+    """
+    found = []
+    with contextlib.suppress(OSError):
+        if match := _AVAILABLE.search(proc.read_text()):
+            found.append(int(match[1]) * 1024)
+    # Without a limit, memory.max has the text "max". The system frees cached files when needed.
+    with contextlib.suppress(OSError, ValueError):
+        limit, used, parts = ((group / name).read_text() for name in ("memory.max", "memory.current", "memory.stat"))
+        found.append(int(limit) - int(used) + sum(map(int, _FILE_CACHE.findall(parts))))
+    return min(found, default=None)
+
+
+def runs_that_fit(available: int | None, largest: int) -> int | None:
+    """Return how many runs fit into the memory, at least 1, or None if that is not known.
+
+    Args:
+        available: bytes before the first run started.
+        largest: the most that a run has used so far, in bytes.
+    """
+    return None if available is None or not largest else max(1, int(available / (largest * MARGIN)))
+
+
+@dataclass
+class RunProgress:
+    """How far a run is. ``score`` is the accuracy or R² of its latest model."""
+
+    run: PlannedRun
+    round: int = 0
+    score: float | None = None
+
+
+@dataclass
+class ExperimentProgress:
+    """How far all runs are.
+
+    Attributes:
+        runs: all runs. Those with the same digest are simulated once.
+        reused: the number of runs that an earlier experiment had simulated.
+        scores: the scores of the finished runs, by digest.
+        problems: why runs failed, by digest.
+    """
+
+    runs: Sequence[PlannedRun]
+    running: dict[str, RunProgress] = field(default_factory=dict)
+    reused: int = 0
+    scores: dict[str, RunScores] = field(default_factory=dict)
+    problems: dict[str, str] = field(default_factory=dict)
+    _done: float = 0.0
+    """Work that this experiment has done in runs that ended."""
+    _left: float = 0.0
+
+    def __post_init__(self) -> None:
+        self._left = sum(map(_work_of, {run.digest: run for run in self.runs}.values()))
+
+    @property
+    def total(self) -> int:
+        """The number of different runs."""
+        return len({run.digest for run in self.runs})
+
+    @property
+    def ended(self) -> int:
+        """The number of different runs that have ended."""
+        return len(self.scores) + len(self.problems)
+
+    @property
+    def problems_by_name(self) -> dict[str, str]:
+        """Why runs failed, by their names."""
+        names = {run.digest: run.name for run in self.runs}
+        return {names[digest]: why for digest, why in self.problems.items()}
+
+    def apply(self, step: Step) -> None:
+        """Apply a step of the execution."""
+        digest = step.run.digest
+        match step:
+            case RunBegan():
+                self.running[digest] = RunProgress(step.run)
+            case RunAdvanced():
+                self.running[digest] = RunProgress(step.run, step.round, step.score)
+            case RunDone():
+                work = _work_of(step.run)
+                self._left -= work
+                if self.running.pop(digest, None) is None:
+                    self.reused += 1
+                else:
+                    self._done += work
+                if step.scores is None:
+                    self.problems[digest] = step.problem
+                else:
+                    self.scores[digest] = step.scores
+            case _:
+                pass
+
+    def remaining_s(self, elapsed_s: float) -> float | None:
+        """Return the estimated seconds until the end, or None if no round has ended yet.
+
+        Args:
+            elapsed_s: seconds since the first run began.
+        """
+        partly = sum(
+            _work_of(each.run) * min(1.0, each.round / each.run.config.rounds) for each in self.running.values()
+        )
+        done = self._done + partly
+        return elapsed_s * max(0.0, self._left - partly) / done if done > 0 else None
+
+    def line(self, done: RunDone) -> str:
+        """Return a line about a run that has just ended, such as "3/8 FedProx, seed 2: accuracy 76.4% (12.1 s)"."""
+        if done.scores is None:
+            result = f"failed: {done.problem}"
+        else:
+            metric, users = done.scores.metric, done.scores.users
+            result = metric.named(done.scores.final) + ("" if users is None else f", users' {metric.named(users)}")
+            result += f" ({duration(done.seconds)})" if done.seconds else " (simulated before)"
+        return f"{self.ended}/{self.total} {done.run.name}: {result}"
+
+
+def _work_of(run: PlannedRun) -> float:
+    """Return how much a run trains: examples, over all rounds and epochs."""
+    config = run.config
+    return config.rounds * config.users * config.fraction * config.images_per_user * config.training.epochs

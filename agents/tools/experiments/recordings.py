@@ -6,8 +6,7 @@ import re
 from pathlib import Path
 
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.scores import RunScores, read_scores
-from fedbus.agents.tools.experiments.user_accuracies import users_file
+from fedbus.agents.tools.experiments.scores import RunScores, read_scores, users_file
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.files import try_lock, unlock_byte
 

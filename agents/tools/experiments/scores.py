@@ -1,9 +1,15 @@
-"""Read the scores of a finished run from its recording."""
+"""Read the scores of a finished run from its recording, and choose the measure by which runs are compared.
+
+A recording has neither the users' examples nor their personal models. So the accuracy for each user is measured right
+after the simulation, and stored in a CSV file beside the recording.
+"""
 
 from __future__ import annotations
 
+import csv
 import statistics
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal, NamedTuple, get_args
@@ -14,9 +20,13 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunSt
 from fedbus.agents.core.schemas.run_config import REGRESSION, RunConfig
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.metric import Metric, metric_of
+from fedbus.agents.core.views.user_results import NoUserResultsError
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments.user_accuracies import mean_of_users
+from fedbus.agents.tools.analysis.tables import as_csv, results_table
+from fedbus.agents.tools.analysis.users.measure import measure_users
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, complete
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
+from fedbus.bus.process.files import write_atomically
 from fedbus.bus.recording.formats import upgrade_event
 from fedbus.bus.recording.header import parse_header
 from fedbus.bus.recording.lines import malformed, numbered_lines
@@ -114,7 +124,7 @@ def read_scores(path: Path) -> RunScores:
             raise malformed(path, number, str(error)) from None
     if started is None or finished is None or not evaluated:
         raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint="simulate the run again")
-    return replace(scores_of(started, finished, evaluated), users=mean_of_users(path))
+    return replace(scores_of(started, finished, evaluated), users=_mean_of_users(path))
 
 
 def scores_of(started: RunStarted, finished: RunFinished, evaluated: Sequence[ModelEvaluated]) -> RunScores:
@@ -180,8 +190,10 @@ def choose_measure(
         report: called with a warning if the measure leaves out the users' personal models.
 
     Raises:
-        RunFileError: ``users`` is wanted, and a group has no run that measures it.
+        RunFileError: the measure is unknown, or ``users`` is wanted and a group has no run that measures it.
     """
+    if wanted not in (None, *MEASURES):
+        raise RunFileError(f"metric is {', '.join(MEASURES)}, not {wanted!r}")
     is_measured = all(any(map(_measures_users, group)) for group in groups)
     is_personal = any(
         run.has_personal if isinstance(run, RunScores) else run.training.has_personal_models
@@ -202,3 +214,35 @@ def choose_measure(
 
 def _measures_users(run: RunConfig | RunScores) -> bool:
     return run.users is not None if isinstance(run, RunScores) else run.held_back > 0 and run.kind != REGRESSION
+
+
+def users_file(recording: Path) -> Path:
+    """Return the file with the accuracy for each user of a recorded run."""
+    return recording.with_name(recording.name.removesuffix(".gz").removesuffix(".jsonl") + ".users.csv")
+
+
+def write_users(simulated: SimulatedBus, recording: Path, workers: int) -> None:
+    """Measure the users on their held-back examples, and write a row for each. The file is empty if none has any."""
+    text = ""
+    with suppress(NoUserResultsError):
+        results = complete(measure_users(simulated.bus, list(simulated.bus.log), alone=False, workers=workers))
+        text = as_csv(results_table(results))
+    recording.parent.mkdir(parents=True, exist_ok=True)
+    write_atomically(users_file(recording), text.encode())
+
+
+def _mean_of_users(recording: Path) -> float | None:
+    """Return the mean accuracy of the users after a recorded run, or None if it was not measured.
+
+    Raises:
+        MalformedRecordingError: the file is damaged.
+    """
+    path = users_file(recording)
+    if not path.is_file():
+        return None
+    try:
+        with path.open(encoding="utf-8", newline="") as file:
+            accuracies = [float(row["after"]) for row in csv.DictReader(file)]
+    except (KeyError, TypeError, ValueError) as error:
+        raise MalformedRecordingError(f"{path.name} is damaged: {error}", hint="simulate the run again") from None
+    return statistics.fmean(accuracies) if accuracies else None

@@ -1,18 +1,18 @@
-"""Find out what the two sides of a comparison are: settings to simulate, or runs that have finished."""
+"""Find the two methods of a comparison, which are called its sides: settings to simulate, or finished runs."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
 
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_models import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.changes import changes_of
-from fedbus.agents.tools.experiments.finished_sides import seeds_to_compare
-from fedbus.agents.tools.experiments.grid import Settings, label_of, merged, nested
+from fedbus.agents.tools.experiments.grid import Settings, flat, label_of, merged, nested
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.state_file import read_state
@@ -44,6 +44,11 @@ class Side:
     runs: tuple[PlannedRun, ...] = ()
     finished: Mapping[int, RunScores] = field(default_factory=dict)
     earlier: Path | None = None
+
+    @property
+    def configs_or_scores(self) -> list[RunConfig | RunScores]:
+        """The config of each planned run, and the scores of each finished one."""
+        return [*(run.config for run in self.runs), *self.finished.values()]
 
     def scores_by_seed(self, simulated: Mapping[str, RunScores]) -> dict[int, RunScores]:
         """Return the scores of all finished runs. ``simulated`` has those of the planned runs, by digest."""
@@ -174,3 +179,52 @@ def _named(names: Sequence[str], wanted: str, path: Path) -> int:
     shown = "; ".join(names[:10]) + ("; …" if len(names) > 10 else "")
     problem = "has several entries" if not wanted else f"has {len(found) or 'no'} entries {wanted!r}"
     raise RunFileError(f"{path} {problem}", hint=f"write {path}:NAME with one of: {shown}")
+
+
+_SHOWN_SEEDS = 5
+"""Seeds that a message lists."""
+DEFAULT_SEEDS = 10
+"""Seeds of a comparison. With fewer, the interval is much wider."""
+Finished = Mapping[int, RunScores]
+
+
+def seeds_to_compare(
+    finished: tuple[Finished | None, Finished | None], wanted: Sequence[int] | None, options: Settings
+) -> Sequence[int]:
+    """Return the seeds of a comparison.
+
+    Args:
+        finished: the scores of A and of B by seed, or None for a method that is simulated.
+        wanted: the seeds that the user asks for, if any.
+        options: the settings that the user gives for both methods.
+
+    Raises:
+        RunFileError: A and B would have no seed in common, or the seeds or options would have no effect.
+    """
+    first, second = finished
+    if first is None and second is None:
+        return range(DEFAULT_SEEDS) if wanted is None else wanted
+    if first is not None and second is not None:
+        if useless := [*(name for name, _ in flat(options)), *(["seeds"] if wanted is not None else [])]:
+            raise RunFileError(
+                f"A and B have finished, so these settings have no effect: {', '.join(useless)}", hint="leave them out"
+            )
+        if not first.keys() & second.keys():
+            raise RunFileError(
+                f"A has {_listed(first)}, B has {_listed(second)}", hint="compare runs with the same seed"
+            )
+        return sorted(first.keys() & second.keys())
+    letter, known = ("A", first) if first is not None else ("B", second)
+    assert known is not None
+    if missing := set(wanted or ()) - known.keys():
+        raise RunFileError(
+            f"{letter} has finished with {_listed(known)}, so there is nothing to compare with {_listed(missing)}",
+            hint="leave out the seeds, and those of the finished runs are used",
+        )
+    return sorted(known) if wanted is None else wanted
+
+
+def _listed(seeds: Collection[int]) -> str:
+    """Return seeds as text, such as "seed 0" or "seeds 0, 1, 2"."""
+    shown = ", ".join(map(str, sorted(seeds)[:_SHOWN_SEEDS])) + (", …" if len(seeds) > _SHOWN_SEEDS else "")
+    return f"seed{'s' if len(seeds) > 1 else ''} {shown}"

@@ -10,8 +10,8 @@ from typing import Any, Literal
 from pydantic import Field, ValidationError
 
 from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.experiments.execution import ExperimentProgress
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.scores import (
     MEASURES,

@@ -13,19 +13,20 @@ import pytest
 
 import fedbus
 from fedbus.agents.tools.experiments.execution import (
+    ExperimentProgress,
     RunAdvanced,
     RunBegan,
     RunDone,
     RunElsewhere,
+    available_memory,
+    runs_that_fit,
     share_of,
     simulate_runs,
 )
-from fedbus.agents.tools.experiments.memory import available_memory, runs_that_fit
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.progress import ExperimentProgress
 from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
+from fedbus.agents.tools.experiments.scores import users_file
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
-from fedbus.agents.tools.experiments.user_accuracies import users_file
 from tests.small_data import few_held_out
 
 

@@ -9,8 +9,15 @@ import pytest
 from scipy import stats
 
 from fedbus.agents.core.views.metric import ACCURACY, R2
-from fedbus.agents.tools.experiments.paired import column_texts, interval_text, paired_difference, verdict
-from fedbus.agents.tools.experiments.student_t import detectable, pairs_to_detect, quantile
+from fedbus.agents.tools.experiments.paired import (
+    column_texts,
+    detectable,
+    interval_text,
+    paired_difference,
+    pairs_to_detect,
+    quantile,
+    verdict,
+)
 
 
 @pytest.mark.parametrize("freedom", [1, 2, 3, 4, 9, 10, 199, 200, 201, 1000])

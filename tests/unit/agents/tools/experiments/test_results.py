@@ -13,10 +13,8 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame, as_pandas, as_polars
 from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
-from fedbus.agents.tools.experiments.outputs import safe_csv, write_tables
-from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results import SweepResults, safe_csv, text_table, write_tables
 from fedbus.agents.tools.experiments.scores import scores_of, spread_of
-from fedbus.agents.tools.experiments.text_table import text_table
 from fedbus.bus.process.outputs import HEAD_BYTES, OutputTakenError
 from fedbus.testing import simulate
 from tests.unit.agents.tools.experiments.made_up import results, scores
@@ -79,9 +77,7 @@ def test_the_accuracy_of_the_users_has_a_column_if_it_was_measured():
     assert table.headings[:3] == ["rounds", "users' accuracy (%)", "final accuracy (%)"]
     assert [row[1] for row in table.rows] == ["40.0", "80.0"]
     assert "shared model" in table.caption
-    best = measured.best("users")
-    assert best is not None
-    assert best[0].name == "rounds 2"
+    assert measured.best_so_far("users") == "best so far: rounds 2, users' accuracy 80.0%"
     assert [row[-2] for row in measured.table().rows] == [0.4, 0.8]
     assert [row[-1] for row in measured.run_table().rows] == [0.4, 0.8]
     assert [row[-2] for row in made.table().rows] == [None, None]

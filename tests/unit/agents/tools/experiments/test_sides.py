@@ -16,9 +16,8 @@ from fedbus.agents.tools.experiments.comparison import (
     Comparison,
     check_sides,
 )
-from fedbus.agents.tools.experiments.finished_sides import seeds_to_compare
 from fedbus.agents.tools.experiments.scores import Measure, RunScores, choose_measure
-from fedbus.agents.tools.experiments.sides import Side, both_sides
+from fedbus.agents.tools.experiments.sides import Side, both_sides, seeds_to_compare
 from tests.small_data import few_held_out
 from tests.unit.agents.tools.experiments.made_up import scores
 
@@ -29,8 +28,7 @@ def sides(first: str, second: str, seeds: int = 2, **options: Any) -> tuple[Side
 
 def measure_for(wanted: Measure | None, *both: Side) -> tuple[Measure, str]:
     notes: list[str] = []
-    runs = [[*(run.config for run in side.runs), *side.finished.values()] for side in both]
-    return choose_measure(wanted, runs, notes.append), "".join(notes)
+    return choose_measure(wanted, [side.configs_or_scores for side in both], notes.append), "".join(notes)
 
 
 def test_changes_are_named_as_in_run_files_or_by_their_last_part():

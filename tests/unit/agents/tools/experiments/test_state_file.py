@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fedbus.agents.tools.experiments.execution import RunDone
-from fedbus.agents.tools.experiments.progress import ExperimentProgress
+from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.scores import MEASURES
 from fedbus.agents.tools.experiments.state_file import STATE, StateWriter, read_state

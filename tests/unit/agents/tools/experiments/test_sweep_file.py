@@ -18,7 +18,7 @@ from fedbus.agents.core.strategies.fedadam import FedAdam
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.data_models import DataModels, read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments import planned_run, strategy_code
+from fedbus.agents.tools.experiments import planned_run
 from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, Sweep, read_sweep_file, sweep_of
 
 BASE: dict[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 2}
@@ -222,12 +222,12 @@ def test_a_run_is_another_one_after_its_strategy_has_changed(monkeypatch: pytest
     assert both() == before
     sources = {adaptive: f"{inspect.getsource(adaptive)}\n# changed"}
     read = inspect.getsource
-    monkeypatch.setattr(strategy_code.inspect, "getsource", lambda part: sources.get(part) or read(part))
+    monkeypatch.setattr(planned_run.inspect, "getsource", lambda part: sources.get(part) or read(part))
     # Another process would load the changed module.
-    strategy_code._digest_of_built_in.cache_clear()
+    planned_run._digest_of_built_in.cache_clear()
     after = both()
     monkeypatch.undo()
-    strategy_code._digest_of_built_in.cache_clear()
+    planned_run._digest_of_built_in.cache_clear()
     assert after[0] != before[0]
     assert after[1] == before[1]
 
