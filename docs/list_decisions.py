@@ -7,22 +7,15 @@ from pathlib import Path
 FOLDER = Path(__file__).resolve().parent / "adr"
 HEAD = """# Decisions
 
-Why fedbus is built the way it is, in the order of the decisions. Each page has context, decision and consequences.
+These pages say why fedbus is built the way it is. Smaller decisions are in the docstring of their module.
 `make docs` writes this list.
 """
 
 
 def rendered() -> str:
-    """Return a list of all decisions, with their titles as links. Numbers without a page are marked as unused."""
-    pages = {int(path.name[:4]): path for path in FOLDER.glob("0*.md")}
-    lines = []
-    for number in range(1, max(pages) + 1):
-        if number in pages:
-            title = pages[number].read_text().splitlines()[0].removeprefix("# ")
-            lines.append(f"- [{title}]({pages[number].name})")
-        else:
-            lines.append(f"- {number}. (number not used)")
-    return "\n".join([HEAD, *lines]) + "\n"
+    """Return a list of all decisions, with their titles as links."""
+    titles = {path.name: path.read_text().splitlines()[0].removeprefix("# ") for path in sorted(FOLDER.glob("0*.md"))}
+    return "\n".join([HEAD, *(f"- [{title}]({name})" for name, title in titles.items())]) + "\n"
 
 
 if __name__ == "__main__":
