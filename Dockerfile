@@ -1,4 +1,5 @@
 # One image for every part of fedbus; `--target browser` adds Chromium for headless browser clients.
+# Choose other base images with --build-arg PYTHON_BASE (Python 3.11 to 3.14 with pip) and NODE_BASE (Node 20.19, npm).
 ARG PYTHON_BASE=python:3.11-slim-bookworm
 ARG NODE_BASE=node:20-bookworm-slim
 

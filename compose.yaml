@@ -227,7 +227,7 @@ services:
   aggregator-2: { <<: *aggregator, profiles: ["cluster"] }
   evaluator-2: { <<: *evaluator, profiles: ["cluster"] }
 
-  # Leases lie on a gateway's disk: each has its own.
+  # Each gateway keeps unfinished uploads in its own volume.
   gateway-2:
     <<: *gateway-agent
     profiles: ["cluster"]

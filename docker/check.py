@@ -4,9 +4,11 @@
 ``python docker/check.py [--python-base IMAGE] [--node-base IMAGE] [--profile native] [-- ARGUMENTS OF BUILDAH BUD]``
 
 Each service runs as its user, without capabilities, in a chroot of its image (``--isolation chroot``) and with the
-host's network: ports 4222, 8222 and 8700 have to be free. A small run has to complete although everything is stopped
-and started again after its beginning, every health check has to pass while its service runs and to fail afterwards,
-SIGTERM has to end each service in its grace period, and nothing may be written outside of volumes and tmpfs.
+host's network: ports 4222, 8222 and 8700 have to be free. The check needs root and buildah 1.28.
+
+A small run has to complete although everything is stopped and started again after its beginning. Every health check has
+to pass while its service runs, and to fail afterwards. SIGTERM has to end each service in its grace period. Nothing may
+be written outside of volumes and tmpfs.
 
 The broker is the nats-server of the fedbus image with the configuration of compose.yaml, because a chroot shows nothing
 about the official image. What only an engine does is not seen here: networks, restarts, read-only mounts, init.

@@ -43,5 +43,5 @@ spec:
           volumeMounts:
             - { name: scratch, mountPath: /tmp, subPath: tmp }
             - { name: scratch, mountPath: /var/lib/fedbus, subPath: home }
-      # Leases and unfinished uploads: they outlive the container, and not the pod.
+      # Unfinished uploads outlive the container, but not the pod.
       volumes: [{ name: scratch, emptyDir: {} }]

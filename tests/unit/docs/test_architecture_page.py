@@ -23,6 +23,6 @@ def test_the_page_is_up_to_date() -> None:
 
 def test_every_package_is_on_the_page() -> None:
     page = (ROOT / "docs" / "architecture.md").read_text()
-    packages = [path.parent.name for folder in ("bus", "agents") for path in (ROOT / folder).glob("*/__init__.py")]
+    packages = [path.parent for folder in ("bus", "agents") for path in (ROOT / folder).rglob("__init__.py")]
     assert len(packages) > 15
-    assert [name for name in packages if f"| `{name}` |" not in page] == []
+    assert [path for path in packages if f"| `{path.relative_to(ROOT)}` |" not in page] == []
