@@ -1,5 +1,6 @@
-"""Build training artifacts from a torch model: ONNX graphs, initial parameters and a manifest that describes them.
+"""Training artifacts: the ONNX graphs, initial parameters and manifest from which clients train a model.
 
-Native clients and browser tabs train from these files. The shipped artifacts are in ``default/``. This package also
-contains the native training engines and exports trained models. It never connects to a broker.
+The modules in this folder describe and read artifacts. ``engines`` runs and trains their models, and ``exported``
+writes a trained model for other programs. Only ``building`` and ``sources`` need torch: they load a model and build
+artifacts from it. The shipped artifacts are in ``default/``. No module connects to a broker.
 """

@@ -17,6 +17,8 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
 MANIFEST_NAME = "manifest.json"
+WEIGHTS_FILE = "weights.safetensors"
+"""The frozen weights of the training step. The ONNX models refer to this file name in their own folder."""
 DEFAULT_KIND = "image-classification"
 REGRESSION = "regression"
 """Task type of models that estimate a quantity."""
@@ -34,6 +36,8 @@ FOLDED = "settled_"
 """Prefix of the names of constants that the build computes, such as masks. They depend on no input or parameter."""
 SUGGESTED = "suggested"
 """Key of `ArtifactManifest.base` with the reason for a model that fedbus suggested."""
+POOLING = "pooling"
+"""Key of `ArtifactManifest.base` with the settings of `MeanPoolingClassifier`, if it is the model."""
 TRAINABLE = "trainable"
 """The role of the file with the initial trainable parameters, as raw little-endian float32. It is always present."""
 TOKENIZER = "tokenizer"
@@ -58,7 +62,7 @@ class OptimizerFacts(Frozen):
 
     A stateless optimizer keeps nothing between steps, so an engine can use one session for the tasks of many users. The
     engine `ort-training` reads the learning rate from the optimizer model's float32 initializer
-    `learning_rate_initializer`, which can be replaced (`fedbus.artifacts.learning_rate`).
+    `learning_rate_initializer`, which can be replaced (`fedbus.artifacts.engines.ort_training`).
     """
 
     kind: Literal["sgd", "momentum", "adamw"]
@@ -183,7 +187,7 @@ class ReducedPrefix(Frozen):
 
 
 class StepSpec(Frozen):
-    """A training step as one graph of standard ONNX operators, for the engine `step` (`fedbus.artifacts.step`).
+    """A training step as one graph of standard ONNX operators, for the engine `step`.
 
     `features` is the shape of one example's input to the trained part, float32. `outputs` is the shape of its outputs
     and targets. `state` is the number of rows in the optimizer state, float32 [state, trainable_count]. With

@@ -9,19 +9,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
-from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
+from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import bounded, make_unique
-from fedbus.data.dataset import ExampleFormat
+from fedbus.data.dataset import DatasetManifest, ExampleFormat
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.image_processors import EXAMPLE, FILE_NAME, TIMM, ImageSteps, steps_of
 from fedbus.data.image_sides import as_size
+from fedbus.data.tables.schema import QuantityLabel
 
 RESIZING = "resizing"
 """Key in the manifest's `base` of how the images of the model are resized."""
@@ -170,3 +172,13 @@ def _read_object(path: Path) -> Mapping[str, Any]:
     if not isinstance(content, dict):
         raise PreparationError(f"{path} is not a JSON object", hint=_HINT)
     return content
+
+
+def quantity_of(dataset: DatasetManifest) -> QuantitySpec | None:
+    """Return mean and standard deviation of the labels, or None if the labels of a dataset are not quantities."""
+    if dataset.table is None or not isinstance(dataset.table.label, QuantityLabel):
+        return None
+    labels = [float(entry.label) for entry in dataset.images if entry.label is not None]
+    # Without labels, the levels show the range of the quantity.
+    values = np.array(labels or dataset.table.label.levels, np.float64)
+    return QuantitySpec(mean=float(values.mean()), deviation=float(values.std()) or 1.0)

@@ -1,15 +1,89 @@
-"""Settings of an artifact build, such as the parameters to train, the optimizer and the engines."""
+"""Define the settings of an artifact build: the parameters to train, the optimizer and the engines."""
 
 from __future__ import annotations
 
 import math
+import re
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.errors import ExportError, TrainModeError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ReducedAs
 from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
-from fedbus.artifacts.step.update import OptimizerKind, UpdateRule
+
+LORA_SCALE = 2.0
+"""LoRA adds the low-rank product B A, multiplied by this factor, to a weight. `peft` calls it alpha / rank."""
+
+_PATTERN = re.compile(r"^(?:(head|head-weight|full)|last-([1-9]\d{0,3})|lora:([1-9]\d{0,3}))$")
+_NAMES = re.compile(r"^(?=.*[.*?\[])[^\s]{1,200}$")
+
+
+@dataclass(frozen=True)
+class TrainMode:
+    """A parsed training mode.
+
+    `size` is the number of blocks for "last" and the rank for "lora". `names` is a shell pattern for parameter names.
+    """
+
+    kind: Literal["head", "head-weight", "last", "lora", "full", "names"]
+    size: int = 0
+    names: str = ""
+
+    def __str__(self) -> str:
+        return {"last": f"last-{self.size}", "lora": f"lora:{self.size}", "names": self.names}.get(self.kind, self.kind)
+
+
+def parse_mode(text: str) -> TrainMode:
+    """Parse "head", "head-weight", "last-K", "lora:R", "full" or a shell pattern for parameter names, such as `*.bias`.
+
+    "head" trains the last layer that the outputs use, or everything outside the base model of a Hugging Face model.
+    "head-weight" trains only the last weight of this head. "last-K" trains the last K blocks, such as transformer
+    layers, and everything after them. "lora:R" trains LoRA matrices of rank R, and also the head unless it shares its
+    weights with another module. "full" trains all parameters. No mode trains parameters that the model freezes.
+
+    A pattern has at most 200 characters, no spaces, and a dot or one of `*?[`. Raises TrainModeError for other text.
+    """
+    match = _PATTERN.match(text)
+    if match is None:
+        if _NAMES.match(text):
+            return TrainMode("names", names=text)
+        raise TrainModeError(
+            f"unknown training mode {text!r}",
+            hint="use head, head-weight, last-K, lora:R or full, such as last-1 or lora:8, or a pattern for parameter "
+            "names, such as '*.bias'",
+        )
+    name, last, rank = match.groups()
+    if last:
+        return TrainMode("last", int(last))
+    if rank:
+        return TrainMode("lora", int(rank))
+    return TrainMode(name)  # type: ignore[arg-type]
+
+
+OptimizerKind = Literal["sgd", "momentum", "adamw"]
+
+
+STATE_ROWS: dict[OptimizerKind, int] = {"sgd": 0, "momentum": 1, "adamw": 2}
+"""Number of vectors in the state of each optimizer."""
+
+
+MOMENTUM = 0.9
+
+
+BETAS, EPSILON = (0.9, 0.999), 1e-6
+
+
+@dataclass(frozen=True)
+class UpdateRule:
+    """Settings of the parameter update. They become constants of the graph.
+
+    `clip_norm` limits the L2 norm of the whole gradient. `proximal` is FedProx's mu, and 0 turns its term off.
+    """
+
+    optimizer: OptimizerKind = "sgd"
+    weight_decay: float = 0.0
+    clip_norm: float | None = None
+    proximal: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -17,7 +91,7 @@ class BuildOptions:
     """Settings of an artifact build.
 
     Attributes:
-        mode: the parameters to train, such as "head" or "lora:8"; see `fedbus.artifacts.modes.parse_mode`.
+        mode: the parameters to train, such as "head" or "lora:8"; see `parse_mode`.
         clip_norm: largest L2 norm of the whole gradient; None turns clipping off.
         proximal: the weight mu of FedProx's proximal term, which keeps the parameters near those at the beginning of a
             task; 0 turns it off.

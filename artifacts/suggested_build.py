@@ -29,8 +29,8 @@ def build_suggested(
     """
     manifest = load_dataset(dataset, verify=False).manifest
     try:
-        from fedbus.artifacts.build import build_artifacts
-        from fedbus.artifacts.suggested_models import suggest_model
+        from fedbus.artifacts.building.build import build_artifacts
+        from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
     model = suggest_model(manifest)

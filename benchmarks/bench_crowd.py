@@ -26,14 +26,13 @@ from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task
 from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE, TaskSpec
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Images
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
+from fedbus.artifacts.engines.many_users import ManyUsersEngine
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import MANIFEST_NAME, artifact_paths, load_manifest
-from fedbus.artifacts.many_users_engine import ManyUsersEngine
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.step_engine import StepEngine
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Images, Model
 from fedbus.bus.schemas.values import Ref
 
 LARGEST_DIFFERENCE = 1e-5

@@ -27,8 +27,8 @@ from benchmarks.bench_split import vit_base_artifacts
 from benchmarks.common import OUT, report, write
 from benchmarks.steps.browser import tab
 from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.step_engine import StepEngine
 from fedbus.data.dataset import load_dataset
 
 ROOT = Path(__file__).parents[1]
@@ -48,9 +48,9 @@ def default_artifacts(mode: str) -> Path:
     """
     directory = OUT / f"default-{mode}"
     if not (directory / MANIFEST_NAME).exists():
-        from fedbus.artifacts.base_model import load_base
-        from fedbus.artifacts.build import build_artifacts
+        from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.options import BuildOptions
+        from fedbus.artifacts.sources.image_classifier import load_base
 
         base = load_base(str(ROOT / "artifacts" / "default" / "base"))
         build_artifacts(base, BuildOptions(mode, engines=(STEP,)), directory, command="python -m benchmarks")
@@ -60,7 +60,7 @@ def default_artifacts(mode: str) -> Path:
 def measure(name: str, directory: Path, inputs: NDArray[np.float32], threads: int) -> None:
     """Convert the backbone of float32 artifacts to float16 and int8, and report size, speed and differences."""
     # Imported here, because it needs the packages for building artifacts.
-    from fedbus.artifacts.step.quantize import write_quantized
+    from fedbus.artifacts.building.step.quantize import write_quantized
 
     manifest = load_manifest(directory)
     paths = artifact_paths(manifest, directory)

@@ -15,8 +15,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from benchmarks.common import OUT, report
+from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.ort_training import NativeTrainer
 
 IMAGES, MISMATCHES, BATCH, EPOCHS = 20, 10, 7, 3
 
@@ -31,9 +31,9 @@ def vit_base_artifacts(mode: str) -> Path:
         import torch
         from transformers import ViTConfig, ViTForImageClassification
 
-        from fedbus.artifacts.base_model import BaseModel
-        from fedbus.artifacts.build import build_artifacts
+        from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.options import BuildOptions
+        from fedbus.artifacts.sources.image_classifier import BaseModel
 
         torch.manual_seed(0)
         half = (0.5, 0.5, 0.5)

@@ -50,8 +50,7 @@ if TYPE_CHECKING:
     from fedbus.agents.core.schemas.run_config import RunConfig
     from fedbus.agents.tools.analysis.replay import Difference, Replay
     from fedbus.agents.tools.simulation.custom_training import UserTask
-    from fedbus.artifacts.declared_inputs import Images, Text, Vectors
-    from fedbus.artifacts.user_model import Model
+    from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
     from fedbus.bus.errors import FedbusError
     from fedbus.datasets import Dataset, SuggestedModel, prepare
     from fedbus.experiments import Comparison, CrossValidation, Sweep, compare, cross_validate, sweep
@@ -104,8 +103,7 @@ _MODULES = {
     "fedbus.agents.tools.analysis.replay": ("Difference", "Replay"),
     "fedbus.agents.core.schemas.run_config": ("RunConfig",),
     "fedbus.agents.tools.simulation.custom_training": ("UserTask",),
-    "fedbus.artifacts.declared_inputs": ("Images", "Text", "Vectors"),
-    "fedbus.artifacts.user_model": ("Model",),
+    "fedbus.artifacts.sources.declared_model": ("Images", "Model", "Text", "Vectors"),
     "fedbus.bus.errors": ("FedbusError",),
     "fedbus.datasets": ("Dataset", "SuggestedModel", "prepare"),
     "fedbus.experiments": ("Comparison", "CrossValidation", "Sweep", "compare", "cross_validate", "sweep"),

@@ -23,7 +23,7 @@ _WINDOW_S = 0.1
 
 def gflops(threads: int) -> float:
     """Return the speed with this many threads in GFLOP/s. The browser client's training/speed.ts measures the same."""
-    from fedbus.artifacts.onnxruntime_without_torch import InferenceSession, ort
+    from fedbus.artifacts.engines.sessions import InferenceSession, ort
 
     options = ort.SessionOptions()
     options.intra_op_num_threads = threads

@@ -21,7 +21,7 @@ from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
 from fedbus.agents.labeller.errors import LabelModelError
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.hub import loading
+from fedbus.artifacts.sources.hub import loading
 from fedbus.data.class_names import listed
 from fedbus.data.files import some_of
 

@@ -58,7 +58,7 @@ def _check_model(source: str) -> None:
                 f"the labeller 'model' needs the package {package}", hint=install_command("fedbus[export]")
             )
     # Imported here, because it takes about a second.
-    from fedbus.artifacts.hub import check_exists
+    from fedbus.artifacts.sources.hub import check_exists
 
     try:
         check_exists(str(Path(source).expanduser()))

@@ -12,7 +12,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-# Factor of LoRA's low-rank update, as in fedbus.artifacts.modes.
+# Factor of LoRA's low-rank update, as in fedbus.artifacts.options.
 LORA_SCALE = 2.0
 
 

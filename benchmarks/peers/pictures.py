@@ -11,10 +11,9 @@ import torch
 from numpy.typing import NDArray
 
 from benchmarks.peers.models import MODELS
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Images
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Images, Model
 from fedbus.data.dataset import MANIFEST_NAME, DatasetManifest, ImageEntry, write_dataset
 from fedbus.data.fashion_mnist_source import CLASSES, load_split
 from fedbus.data.image_format import ImageFormat

@@ -20,12 +20,12 @@ from fedbus.agents.core.rounds.plan import learning_rate_of
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, user_name
-from fedbus.artifacts.base_model import load_base
+from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.torch_models import TrainableModel
+from fedbus.artifacts.options import parse_mode
+from fedbus.artifacts.sources.image_classifier import load_base
 
 
 @dataclass(frozen=True)

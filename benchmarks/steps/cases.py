@@ -17,15 +17,13 @@ from numpy.typing import NDArray
 from torch import nn
 
 from benchmarks.steps.efficientnet import efficientnet_lite0
-from fedbus.artifacts.base_model import BaseModel, load_base
-from fedbus.artifacts.build import Buildable, build_artifacts
-from fedbus.artifacts.declared_inputs import Images, Text, Vectors
+from fedbus.artifacts.building.build import Buildable, build_artifacts
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_specs import TextSpec
-from fedbus.artifacts.modes import LORA_SCALE
-from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.options import LORA_SCALE, BuildOptions
+from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
+from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
 
 CHECKED_STEPS = 3
 """Number of steps after which an engine's losses and parameters are compared with torch's."""

@@ -16,7 +16,7 @@ from benchmarks.steps.browser import BrowserContender, UnsupportedCaseError
 from benchmarks.steps.cases import Case, Work, describe_for_browsers, prepared
 from benchmarks.steps.contenders import CheckedSteps, Contender, NativeContender, Torch, checked_steps, native
 from fedbus.agents.runtime.engines import engines
-from fedbus.artifacts.step.parity_check import FLOAT16_TOLERANCE
+from fedbus.artifacts.building.step.parity_check import FLOAT16_TOLERANCE
 from fedbus.bus.errors import FedbusError
 
 WASM = "browser ort-wasm"

@@ -12,10 +12,10 @@ from numpy.typing import NDArray
 
 from benchmarks.steps.cases import CHECKED_STEPS, Work
 from fedbus.agents.runtime.engines import choose, open_engine
+from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.manifest import artifact_paths
 from fedbus.artifacts.model_specs import TextSpec
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.torch_models import TrainableModel
+from fedbus.artifacts.options import parse_mode
 
 
 class CheckedSteps(NamedTuple):

@@ -15,11 +15,10 @@ import torch
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources, start_run, start_run_from_model
 from fedbus.agents.tools.analysis.model_export import fetched_model, write_model
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.exported.usage import ROWS
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.table_usage import ROWS
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import TableSchema

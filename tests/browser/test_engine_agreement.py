@@ -11,11 +11,11 @@ import pytest
 from numpy.typing import NDArray
 from playwright.async_api import Browser
 
-from fedbus.artifacts.base_model import load_base
-from fedbus.artifacts.build import build_artifacts
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.training_graphs import build_optimizer
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.optimizer import build_optimizer
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.sources.image_classifier import load_base
 from tests.browser.conftest import serve
 from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_task, run_natively
 from tests.conftest import needs_ort_training

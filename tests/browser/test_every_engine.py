@@ -17,12 +17,11 @@ from playwright.async_api import Browser
 from fedbus.agents.core.learning.task import run_task
 from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.agents.runtime.engines import engines
-from fedbus.artifacts.base_model import load_base
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Text, Vectors
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ReducedAs, load_manifest
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Text, Vectors
+from fedbus.artifacts.sources.image_classifier import load_base
 from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_examples, recorded_task, run_natively
 from tests.browser.test_engine_agreement import delta_of, harness
 from tests.browser.torch_engine import TorchEngine

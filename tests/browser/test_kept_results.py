@@ -14,10 +14,10 @@ import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, async_playwright
 
 from fedbus.agents.tools.system.chromium import START_PAGE, browser_clients, find_chromium
-from fedbus.artifacts.base_model import load_base
-from fedbus.artifacts.build import build_artifacts
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.sources.image_classifier import load_base
 from tests.browser.conftest import FLAGS, Site, serve
 from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_examples, recorded_task
 

@@ -19,10 +19,9 @@ from playwright.async_api import Browser, BrowserContext, Page, Route, WebSocket
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.schemas.tokens import new_token
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system

@@ -3,10 +3,9 @@
 import numpy as np
 import pytest
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Text
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Text
 from tests.browser.recorded import recorded_examples, run_natively
 from tests.browser.test_engine_agreement import delta_of, harness
 from tests.browser.test_every_engine import BATCHES, TOLERANCE

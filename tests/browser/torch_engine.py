@@ -9,10 +9,10 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import TextSpec
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.torch_models import TrainableModel
+from fedbus.artifacts.options import parse_mode
 
 
 class TorchEngine:

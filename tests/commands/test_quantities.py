@@ -8,7 +8,7 @@ import random
 import numpy as np
 import pytest
 
-from fedbus.artifacts.onnxruntime_without_torch import InferenceSession
+from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.data.dataset import load_dataset
 from tests.commands.conftest import Shell
 

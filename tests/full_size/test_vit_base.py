@@ -23,8 +23,8 @@ from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
-from fedbus.artifacts.ort_training import NativeTrainer
 from fedbus.bus.recording.files import load_recording
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from tests.imagenet_names import imagenet_like_names

@@ -41,9 +41,9 @@ from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, TaskSpec
-from fedbus.artifacts.learning_rate import with_learning_rate
-from fedbus.artifacts.optimizer import LEARNING_RATE_INITIALIZER, build_optimizer
-from fedbus.artifacts.pixels import pixel_table
+from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER, build_optimizer
+from fedbus.artifacts.engines.ort_training import with_learning_rate
+from fedbus.artifacts.normalisation import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref
 from tests.vectors.local_steps import local_step_cases
 from tests.vectors.run_views import engine_cases, view_cases

@@ -30,7 +30,7 @@ class Onnxruntime:
         Raises:
             EngineError: onnxruntime cannot load a file.
         """
-        from fedbus.artifacts.step_engine import StepEngine
+        from fedbus.artifacts.engines.step import StepEngine
 
         return StepEngine(manifest, files, threads=threads)
 

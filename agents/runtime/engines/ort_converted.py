@@ -31,7 +31,7 @@ class OrtConverted:
         Raises:
             EngineError: onnxruntime cannot load a file.
         """
-        from fedbus.artifacts.converted_engine import ConvertedEngine
+        from fedbus.artifacts.engines.converted import ConvertedEngine
 
         return ConvertedEngine(manifest, files, threads=threads)
 

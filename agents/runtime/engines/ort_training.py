@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from fedbus.agents.core.learning.interfaces import Engine
+from fedbus.artifacts.engines import why_no_training_build
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest
-from fedbus.artifacts.training_build import why_no_training_build
 
 
 class OrtTraining:
@@ -31,7 +31,7 @@ class OrtTraining:
         Raises:
             EngineError: onnxruntime cannot load a file.
         """
-        from fedbus.artifacts.ort_training import NativeTrainer
+        from fedbus.artifacts.engines.ort_training import NativeTrainer
 
         return NativeTrainer(manifest, files, threads=threads)
 

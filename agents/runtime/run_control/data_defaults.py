@@ -12,9 +12,8 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
-from fedbus.artifacts.model_input import form_of
+from fedbus.artifacts.model_input import form_of, quantity_of
 from fedbus.artifacts.model_specs import VectorSpec
-from fedbus.artifacts.quantities import quantity_of
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, load_dataset, read_manifest

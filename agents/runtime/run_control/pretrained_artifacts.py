@@ -48,10 +48,10 @@ def pretrained_artifacts(
         return folder
     report(f"building {model} for the training, once on this machine: {folder}")
     try:
-        from fedbus.artifacts.base_model import load_base
-        from fedbus.artifacts.build import build_artifacts
+        from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.options import BuildOptions
-        from fedbus.artifacts.saved_models import model_folder
+        from fedbus.artifacts.sources.image_classifier import load_base
+        from fedbus.artifacts.sources.saved_models import model_folder
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
     stage(f"loading {model}")

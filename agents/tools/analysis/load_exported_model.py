@@ -6,9 +6,9 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.artifacts.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.pretrained import is_pretrained, read_pretrained
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, load_manifest
-from fedbus.artifacts.pretrained import is_pretrained, read_pretrained
 from fedbus.artifacts.weights import read_weights, whole_model
 
 

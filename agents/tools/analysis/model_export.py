@@ -21,9 +21,8 @@ from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.metric import error_text, metric_of
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.errors import ManifestError, ModelExportError
-from fedbus.artifacts.inference import inference_model
-from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
-from fedbus.artifacts.pretrained import (
+from fedbus.artifacts.exported.inference import inference_model
+from fedbus.artifacts.exported.pretrained import (
     CARD,
     find_config,
     is_own,
@@ -34,7 +33,8 @@ from fedbus.artifacts.pretrained import (
     write_state,
     write_tokenizer,
 )
-from fedbus.artifacts.usage import usage
+from fedbus.artifacts.exported.usage import usage
+from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.artifacts.weights import Weights, read_weights, whole_model
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus

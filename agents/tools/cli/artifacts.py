@@ -20,16 +20,15 @@ from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ArtifactManifest, BuildInfo, load_manifest
-from fedbus.artifacts.model_input import assumed_pixels, form_of
+from fedbus.artifacts.model_input import assumed_pixels, form_of, quantity_of
 from fedbus.artifacts.model_specs import ModelFacts, QuantitySpec, VectorSpec
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.quantities import quantity_of
+from fedbus.artifacts.options import parse_mode
 from fedbus.artifacts.suggested_build import describe_suggested, missing_package
 from fedbus.data.class_names import as_given, read_class_names
 from fedbus.data.dataset import ExampleFormat, load_dataset
 
 if TYPE_CHECKING:
-    from fedbus.artifacts.build import Buildable
+    from fedbus.artifacts.building.build import Buildable
 
 app = typer.Typer(
     help="Build and inspect training artifacts, the form of a model that clients train.", no_args_is_help=True
@@ -163,9 +162,9 @@ def build(
     if model is not None and train is None:
         raise typer.BadParameter("say which parameters to train, such as full or head", param_hint="'--train'")
     try:
-        from fedbus.artifacts.build import build_artifacts
+        from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.options import BuildOptions
-        from fedbus.artifacts.suggested_models import suggest_model
+        from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
     base: Buildable
@@ -220,15 +219,15 @@ def _load_model(
     stage: Callable[[str], None],
 ) -> Buildable:
     """Load the model to build from. Only Hugging Face models need transformers, which takes seconds to import."""
-    from fedbus.artifacts.model_file import is_function, load_function
+    from fedbus.artifacts.sources.model_file import is_function, load_function
 
     if is_function(model):
         return load_function(model, licence=licence, seed=seed, **labels._asdict())
     try:
-        from fedbus.artifacts.base_model import load_base
-        from fedbus.artifacts.language_model import is_language_model, load_language_model
-        from fedbus.artifacts.saved_models import model_folder
-        from fedbus.artifacts.text_classifier import is_text_classifier, load_text_classifier
+        from fedbus.artifacts.sources.image_classifier import load_base
+        from fedbus.artifacts.sources.language_model import is_language_model, load_language_model
+        from fedbus.artifacts.sources.saved_models import model_folder
+        from fedbus.artifacts.sources.text_classifier import is_text_classifier, load_text_classifier
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
     model = model_folder(model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True))

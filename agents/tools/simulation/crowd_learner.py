@@ -12,8 +12,8 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, TrainedUpdate, checked, failed
+from fedbus.artifacts.engines.many_users import ManyUsersEngine
 from fedbus.artifacts.manifest import STEP, ArtifactManifest
-from fedbus.artifacts.many_users_engine import ManyUsersEngine
 from fedbus.bus.errors import FedbusError
 
 

@@ -1,4 +1,4 @@
-/** Normalises uint8 pixels with a lookup table. The float32 values are identical to those of artifacts/pixels.py. */
+/** Normalises uint8 pixels with a lookup table. The float32 values are identical to those of artifacts/normalisation.py. */
 import type { Images } from './safetensors';
 
 /** Return 256 values for each channel: (u/255 - mean) / std in float64, rounded once to float32. */

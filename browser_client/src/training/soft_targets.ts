@@ -1,6 +1,6 @@
 /**
  * Converts class labels to target distributions. The values are identical to those of `soft_targets` in
- * artifacts/step_engine.py.
+ * artifacts/engines/step.py.
  */
 import { EngineError } from './engine';
 

@@ -1,5 +1,5 @@
 /**
- * Trains with ONNX graphs that contain a whole training step, as artifacts/step_engine.py does. All engines on the
+ * Trains with ONNX graphs that contain a whole training step, as artifacts/engines/step.py does. All engines on the
  * current onnxruntime-web use this module.
  */
 import type * as Ort from 'onnxruntime-web';
@@ -10,7 +10,7 @@ import { softTargets } from './soft_targets';
 
 /** The file name that the graphs use for their constants. */
 const WEIGHTS_FILE = 'weights.safetensors';
-/** Results that stay in GPU memory until the next step. artifacts/step/names.py describes all inputs and outputs. */
+/** Results that stay in GPU memory until the next step. artifacts/graph_names.py describes all inputs and outputs. */
 const KEPT_ON_GPU = { new_parameters: 'gpu-buffer', new_state: 'gpu-buffer' } as const;
 
 type StepSpec = NonNullable<Manifest['step']>;

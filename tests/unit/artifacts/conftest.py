@@ -13,12 +13,12 @@ import pytest
 import torch
 from transformers import ViTConfig, ViTForImageClassification
 
-from fedbus.artifacts.base_model import BaseModel
-from fedbus.artifacts.build import build_artifacts
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.engines import why_no_training_build
+from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.ort_training import NativeTrainer
-from fedbus.artifacts.training_build import why_no_training_build
+from fedbus.artifacts.sources.image_classifier import BaseModel
 
 CLASSES = ("ant", "bee", "cat", "dog", "eel")
 

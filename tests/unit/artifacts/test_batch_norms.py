@@ -11,14 +11,13 @@ import pytest
 import torch
 from torch import nn
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.step.batch_norms import normalise_batch, untrained_statistics
+from fedbus.artifacts.building.step.trace import export_graph
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.step.batch_norms import normalise_batch, untrained_statistics
-from fedbus.artifacts.step.trace import export_graph
-from fedbus.artifacts.step_engine import StepEngine
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.artifacts.weights import read_weights
 
 STATISTICS = ["norm.running_mean", "norm.running_var"]

@@ -8,9 +8,9 @@ import pytest
 from numpy.typing import NDArray
 from onnx import parser
 
-from fedbus.artifacts.onnxruntime_without_torch import InferenceSession
-from fedbus.artifacts.step.many_users import batch_users
-from fedbus.artifacts.step.static_graph import NotBatchableError, with_batch_size
+from fedbus.artifacts.engines.batching import batch_users
+from fedbus.artifacts.engines.sessions import InferenceSession
+from fedbus.artifacts.engines.static_graph import NotBatchableError, with_batch_size
 
 USERS = 3
 OPERATORS = {

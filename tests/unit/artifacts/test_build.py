@@ -10,16 +10,15 @@ import onnx
 import pytest
 import torch
 
-from fedbus.artifacts import self_check
-from fedbus.artifacts.base_model import BaseModel
-from fedbus.artifacts.build import build_artifacts
+from fedbus.artifacts.building import training_files as self_check
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.trainable_model import TrainableModel
+from fedbus.artifacts.building.training_graphs import export_forward
+from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError, SelfCheckError, TrainModeError
-from fedbus.artifacts.export import export_forward
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, load_manifest
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.ort_training import NativeTrainer
-from fedbus.artifacts.torch_models import TrainableModel
+from fedbus.artifacts.options import BuildOptions, parse_mode
+from fedbus.artifacts.sources.image_classifier import BaseModel
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
 from tests.unit.artifacts.conftest import SHARED_OPTIONS, Built, tiny_model

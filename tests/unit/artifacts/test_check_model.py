@@ -9,13 +9,12 @@ import pytest
 import torch
 from torch import Tensor, nn
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Images, Text, Vectors
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import STEP
-from fedbus.artifacts.model_file import is_function, load_function
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
+from fedbus.artifacts.sources.model_file import is_function, load_function
 
 
 class UserModel(nn.Module):

@@ -11,12 +11,11 @@ import onnx
 import pytest
 from numpy.typing import NDArray
 
-from fedbus.artifacts.converted_engine import ConvertedEngine
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
+from fedbus.artifacts.engines.converted import ConvertedEngine, with_standard_gradients
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.standard_gradients import with_standard_gradients
-from fedbus.artifacts.step_engine import StepEngine
 from tests.unit.artifacts.conftest import ADAMW, Built
 
 RATE = 0.05

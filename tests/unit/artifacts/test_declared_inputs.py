@@ -10,9 +10,8 @@ import numpy as np
 import pytest
 import torch
 
-from fedbus.artifacts.declared_inputs import Images, Text, Vectors, declared_input
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, declared_input
 from fedbus.data.dataset import ExampleFormat
 
 LABELS = np.array([0, 1, 2, 1])

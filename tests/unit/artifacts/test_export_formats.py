@@ -15,16 +15,22 @@ from numpy.typing import NDArray
 from transformers import AutoModelForImageClassification, ViTForImageClassification, ViTImageProcessor
 
 from fedbus.agents.tools.analysis.load_exported_model import open_exported
-from fedbus.artifacts.base_model import BaseModel, load_base
-from fedbus.artifacts.build import build_artifacts
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.engines.ort_training import NativeTrainer
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.pretrained import (
+    find_config,
+    read_pretrained,
+    write_adapter,
+    write_card,
+    write_pretrained,
+)
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
+from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.ort_training import NativeTrainer
-from fedbus.artifacts.pixels import pixel_table, to_pixel_values
-from fedbus.artifacts.pretrained import find_config, read_pretrained, write_adapter, write_card, write_pretrained
-from fedbus.artifacts.step_engine import StepEngine
+from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
 from fedbus.artifacts.weights import Weights, read_weights
 from tests.unit.artifacts.zoo import hugging_face
 

@@ -14,14 +14,14 @@ from PIL import Image
 from transformers import AutoImageProcessor, ViTForImageClassification
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.artifacts.base_model import load_base, replace_head
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.inference import InferenceModel, inference_model
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.exported.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.pretrained import find_config, write_pretrained
+from fedbus.artifacts.exported.usage import PICTURE, usage
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import RESIZING, describe_resizing, input_of
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.pretrained import find_config, write_pretrained
-from fedbus.artifacts.usage import PICTURE, usage
+from fedbus.artifacts.sources.image_classifier import load_base, replace_head
 from fedbus.artifacts.weights import read_weights
 from fedbus.data.image_files import read_image
 from fedbus.data.image_processors import ImageSteps, steps_of

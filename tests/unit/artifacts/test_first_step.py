@@ -3,12 +3,11 @@
 import pytest
 from torch import nn
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
 
 
 class ByWeights(nn.Linear):

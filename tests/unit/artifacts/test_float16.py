@@ -9,11 +9,10 @@ import pytest
 import torch
 from onnx import TensorProto
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP, STEP_HALF, ArtifactManifest
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
 
 
 def built(first: torch.nn.Linear, folder: Path) -> ArtifactManifest:

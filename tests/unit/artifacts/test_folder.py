@@ -11,8 +11,8 @@ from threading import Barrier
 
 import pytest
 
+from fedbus.artifacts.building.folder import staging
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
-from fedbus.artifacts.folder import staging
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
 from fedbus.bus.process.outputs import OutputTakenError
 
@@ -75,7 +75,7 @@ def test_a_build_after_an_interrupted_one_replaces_its_files(tmp_path: Path, mon
         rename(source, target)
 
     rename = os.replace
-    monkeypatch.setattr("fedbus.artifacts.folder.os.replace", interrupted)
+    monkeypatch.setattr("fedbus.artifacts.building.folder.os.replace", interrupted)
     with pytest.raises(KeyboardInterrupt):
         build(tmp_path)
     monkeypatch.undo()

@@ -6,13 +6,12 @@ import pytest
 import torch
 from torch import nn
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.step.loops import RecurrentLayersAsLoops
+from fedbus.artifacts.engines.many_users import ManyUsersEngine
 from fedbus.artifacts.manifest import artifact_paths
-from fedbus.artifacts.many_users_engine import ManyUsersEngine
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.step.loops import RecurrentLayersAsLoops
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
 
 LAYERS = {
     "LSTM": lambda: nn.LSTM(2, 12, 2, batch_first=True),

@@ -9,10 +9,9 @@ from pathlib import Path
 import pytest
 import torch
 
-from fedbus.artifacts.declared_inputs import Vectors
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_file import load_function
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
+from fedbus.artifacts.sources.model_file import load_function
 from fedbus.data.dataset import ExampleFormat
 
 HEAD = "import fedbus, torch\n"

@@ -9,13 +9,12 @@ import pytest
 import torch
 from numpy.typing import NDArray
 
-from fedbus.artifacts.base_model import BaseModel
+from fedbus.artifacts.building.trainable_model import TrainableModel
+from fedbus.artifacts.engines.ort_training import NativeTrainer, with_learning_rate
 from fedbus.artifacts.errors import EngineError
-from fedbus.artifacts.learning_rate import with_learning_rate
 from fedbus.artifacts.manifest import artifact_paths
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.ort_training import NativeTrainer
-from fedbus.artifacts.torch_models import TrainableModel
+from fedbus.artifacts.options import parse_mode
+from fedbus.artifacts.sources.image_classifier import BaseModel
 from tests.unit.artifacts.conftest import ADAMW, Built
 from tests.unit.artifacts.optimizers import DecoupledSgd, OrtAdamW
 

@@ -10,16 +10,14 @@ import pytest
 import torch
 from torch import nn
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.outputs import prepare_loss
+from fedbus.artifacts.building.trainable_model import TrainableModel
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import STEP, artifact_paths
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.step.losses import prepare_loss
-from fedbus.artifacts.step_engine import StepEngine
-from fedbus.artifacts.torch_models import TrainableModel
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.options import BuildOptions, parse_mode
+from fedbus.artifacts.sources.declared_model import Model, Vectors
 
 INPUTS = torch.linspace(-2, 2, 20).reshape(5, 4)
 ANSWERS = torch.tensor([0.0, 1.0, 1.0, 0.0, 1.0])

@@ -7,16 +7,15 @@ import numpy as np
 import pytest
 from transformers import ViTConfig, ViTImageProcessor
 
-from fedbus.artifacts.base_model import BaseModel, load_base, replace_head
-from fedbus.artifacts.base_training import RARE_CLASSES, BaseTraining, base_indices
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, RARE_CLASSES, BaseTraining, base_indices
 from fedbus.artifacts.default_task import HELD_OUT as PARTS
+from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, artifact_paths, load_manifest
+from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.ort_training import NativeTrainer
-from fedbus.artifacts.pixels import pixel_table, to_pixel_values
+from fedbus.artifacts.sources.image_classifier import BaseModel, load_base, replace_head
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import HELD_OUT, USERS
 from tests.conftest import needs_ort_training

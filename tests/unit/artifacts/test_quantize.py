@@ -10,19 +10,18 @@ import pytest
 import torch
 from numpy.typing import NDArray
 
-from fedbus.artifacts.base_model import BaseModel
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.step.parity_check import REDUCED_TOLERANCE, compare_reduced
+from fedbus.artifacts.building.step.quantize import quantize_columns, write_quantized
+from fedbus.artifacts.engines.sessions import InferenceSession, ort
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import ExportError, SelfCheckError, TrainModeError
-from fedbus.artifacts.inference import inference_model
+from fedbus.artifacts.exported.inference import inference_model
+from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ArtifactManifest, ReducedAs, artifact_paths, load_manifest
-from fedbus.artifacts.onnxruntime_without_torch import InferenceSession, ort
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.step.names import INPUTS
-from fedbus.artifacts.step.parity_check import REDUCED_TOLERANCE, compare_reduced
-from fedbus.artifacts.step.quantize import quantize_columns, write_quantized
-from fedbus.artifacts.step_engine import StepEngine
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
+from fedbus.artifacts.sources.image_classifier import BaseModel
 from fedbus.artifacts.weights import read_weights, whole_model
 from tests.unit.artifacts.conftest import tiny_model
 

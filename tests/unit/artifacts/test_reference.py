@@ -10,19 +10,15 @@ import pytest
 import torch
 from torch import Tensor, nn
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.diagnosis import find_origin
+from fedbus.artifacts.building.step.parity_check import Reference, largest
+from fedbus.artifacts.building.step.trace import cross_entropy
+from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import STEP
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.step.not_finite import find_origin
-from fedbus.artifacts.step.parity_check import largest
-from fedbus.artifacts.step.reference import Reference
-from fedbus.artifacts.step.trace import cross_entropy
-from fedbus.artifacts.step.update import UpdateRule
-from fedbus.artifacts.torch_models import TrainableModel
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.options import BuildOptions, UpdateRule, parse_mode
+from fedbus.artifacts.sources.declared_model import Model, Vectors
 
 
 class Between(nn.Module):

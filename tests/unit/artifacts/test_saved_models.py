@@ -8,12 +8,12 @@ import torch
 from peft import LoraConfig, get_peft_model
 from transformers import AutoModelForSequenceClassification, BertConfig, BertForMaskedLM
 
-from fedbus.artifacts.base_model import load_base
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import assumed_pixels
-from fedbus.artifacts.saved_models import model_folder
+from fedbus.artifacts.sources.image_classifier import load_base
+from fedbus.artifacts.sources.saved_models import model_folder
 from tests.unit.artifacts.conftest import tiny_model
 
 # peft reads a deprecated property of transformers.

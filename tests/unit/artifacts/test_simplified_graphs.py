@@ -9,8 +9,8 @@ import torch
 from torch import Tensor, nn
 from torch.fx import GraphModule
 
-from fedbus.artifacts.step.trace import Layout, cross_entropy, export_graph, trace_step
-from fedbus.artifacts.step.update import UpdateRule
+from fedbus.artifacts.building.step.trace import Layout, cross_entropy, export_graph, trace_step
+from fedbus.artifacts.options import UpdateRule
 
 TOKENS, WIDTH, HEADS = 5, 8, 2
 

@@ -8,16 +8,14 @@ import pytest
 import torch
 from torch import nn
 
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Vectors
+from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.step.decompositions import average_pool_backward, convolution_backward, max_pool_backward
+from fedbus.artifacts.building.step.parity_check import FLOAT16_TOLERANCE
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.language_model import MAX_CLASSES, is_language_model, load_language_model
 from fedbus.artifacts.manifest import STEP, STEP_HALF, ArtifactManifest
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.step.convolutions import convolution_backward
-from fedbus.artifacts.step.parity_check import FLOAT16_TOLERANCE
-from fedbus.artifacts.step.pooling import average_pool_backward, max_pool_backward
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Model, Vectors
+from fedbus.artifacts.sources.language_model import MAX_CLASSES, is_language_model, load_language_model
 from fedbus.data.texts import BYTES
 from tests.unit.artifacts.zoo import CLASSIFIERS, LANGUAGE_MODELS, MODULES, hugging_face
 

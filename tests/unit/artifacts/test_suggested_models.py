@@ -5,13 +5,12 @@ from __future__ import annotations
 import pytest
 import torch
 
-from fedbus.artifacts.check_model import check_outputs
-from fedbus.artifacts.declared_inputs import Images, Vectors
+from fedbus.artifacts.building.build import check_outputs
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_input import form_of
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
-from fedbus.artifacts.suggested_models import _rate_for_vectors, suggest_model
-from fedbus.artifacts.user_model import Model, with_labels
+from fedbus.artifacts.sources.declared_model import Images, Model, Vectors, with_labels
+from fedbus.artifacts.sources.suggested_models import _rate_for_vectors, suggest_model
 from fedbus.data.dataset import DatasetManifest, ImageEntry
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.tables.schema import CategoryColumn, NumberColumn, QuantityLabel, TableSchema

@@ -13,20 +13,18 @@ import torch
 from tokenizers import Tokenizer, models, pre_tokenizers, processors
 from transformers import BertConfig, BertModel, DistilBertConfig, DistilBertForSequenceClassification
 
-from fedbus.artifacts.build import Buildable, build_artifacts
-from fedbus.artifacts.declared_inputs import Text
+from fedbus.artifacts.building.build import Buildable, build_artifacts
+from fedbus.artifacts.building.step.files import split_model
+from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.inference import inference_model
+from fedbus.artifacts.exported.inference import inference_model
+from fedbus.artifacts.exported.pretrained import find_config, is_own, write_pretrained, write_tokenizer
+from fedbus.artifacts.exported.usage import usage
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.model_specs import TextClassifierSpec
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.pretrained import find_config, is_own, write_pretrained, write_tokenizer
-from fedbus.artifacts.step.build import split_model
-from fedbus.artifacts.text_classifier import is_text_classifier, load_text_classifier
-from fedbus.artifacts.torch_models import TrainableModel
-from fedbus.artifacts.usage import usage
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.options import BuildOptions, parse_mode
+from fedbus.artifacts.sources.declared_model import Model, Text
+from fedbus.artifacts.sources.text_classifier import is_text_classifier, load_text_classifier
 from fedbus.artifacts.weights import read_weights, whole_model
 from fedbus.data.texts import TOKENIZER_NAME, open_tokenizer
 

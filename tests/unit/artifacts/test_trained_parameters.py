@@ -9,9 +9,9 @@ import pytest
 import torch
 from torch import Tensor, nn
 
+from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import TrainModeError
-from fedbus.artifacts.modes import parse_mode
-from fedbus.artifacts.torch_models import TrainableModel
+from fedbus.artifacts.options import parse_mode
 
 
 class Blocks(nn.Module):

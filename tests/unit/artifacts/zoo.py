@@ -11,11 +11,10 @@ import torch
 import transformers
 from torch import nn
 
-from fedbus.artifacts.base_model import load_base
-from fedbus.artifacts.build import Buildable
-from fedbus.artifacts.declared_inputs import Images, Text, Vectors
-from fedbus.artifacts.language_model import load_language_model
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.building.build import Buildable
+from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
+from fedbus.artifacts.sources.image_classifier import load_base
+from fedbus.artifacts.sources.language_model import load_language_model
 
 _TRANSFORMER = {"hidden_size": 32, "num_hidden_layers": 2, "num_attention_heads": 2, "intermediate_size": 64}
 _BLOCKS = {"hidden_sizes": [8, 16], "depths": [1, 1]}

@@ -21,14 +21,13 @@ from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, run_tas
 from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
-from fedbus.artifacts.build import build_artifacts
-from fedbus.artifacts.declared_inputs import Images
+from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
+from fedbus.artifacts.engines.many_users import ManyUsersEngine
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.many_users_engine import ManyUsersEngine
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.step_engine import StepEngine
-from fedbus.artifacts.user_model import Model
+from fedbus.artifacts.sources.declared_model import Images, Model
 from fedbus.bus.schemas.values import Ref
 
 REF = Ref(name="sha256-" + "0" * 64, size=12, sha256="0" * 64)
@@ -129,7 +128,7 @@ def test_users_are_trained_one_by_one_if_onnxruntime_rejects_the_faster_step(
     def reject(*_: object) -> None:
         raise RuntimeError("no kernel")
 
-    monkeypatch.setattr("fedbus.artifacts.many_users_engine.InferenceSession", reject)
+    monkeypatch.setattr("fedbus.artifacts.engines.many_users.InferenceSession", reject)
     manifest = load_manifest(DEFAULT_DIRECTORY)
     files, kind = artifact_paths(manifest, DEFAULT_DIRECTORY), open_kind(manifest.kind, manifest.model)
     (task, *_), clock = tasks_for(manifest, DEFAULT_DIRECTORY, 4), itertools.count().__next__

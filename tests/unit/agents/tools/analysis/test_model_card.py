@@ -22,10 +22,10 @@ from fedbus.agents.tools.analysis.model_export import (
     write_model,
 )
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.inference import InferenceModel
+from fedbus.artifacts.exported.inference import InferenceModel
+from fedbus.artifacts.exported.usage import PICTURE, usage
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import input_of
-from fedbus.artifacts.usage import PICTURE, usage
 from fedbus.artifacts.weights import read_weights
 from fedbus.data.image_files import read_image
 

@@ -16,15 +16,15 @@ from onnx import TensorProto, helper, numpy_helper
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, PreparedData, prepare_data
-from fedbus.artifacts.inference import INPUTS, LOGITS, MODEL_SPEC
-from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.model_specs import VectorSpec
 
 # The program then imports onnxruntime without torch, which takes much less time.
-from fedbus.artifacts.onnxruntime_without_torch import ort  # noqa: F401
-from fedbus.artifacts.table_usage import ROWS
-from fedbus.artifacts.usage import usage
-from fedbus.artifacts.whole_graph import add_standardisation
+from fedbus.artifacts.engines.sessions import ort  # noqa: F401
+from fedbus.artifacts.exported.inference import MODEL_SPEC
+from fedbus.artifacts.exported.usage import ROWS, usage
+from fedbus.artifacts.exported.whole_graph import add_standardisation
+from fedbus.artifacts.graph_names import INPUTS, LOGITS
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.data.dataset import SCHEMA_NAME, load_dataset
 from fedbus.data.source_options import SourceOptions
 from fedbus.data.standardisation import Scaling

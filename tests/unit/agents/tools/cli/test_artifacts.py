@@ -14,11 +14,11 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_setup import RunSources, check_fit, read_sources
 from fedbus.agents.tools.cli import main
 from fedbus.agents.tools.cli.artifacts import app
-from fedbus.artifacts.base_model import load_base
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
-from fedbus.artifacts.language_model import is_language_model
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import model_input
+from fedbus.artifacts.sources.image_classifier import load_base
+from fedbus.artifacts.sources.language_model import is_language_model
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.errors import ClassNamesError
 from tests.builders import config

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
 from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, RunConfig, TaskSpec, TrainingSpec
 from fedbus.artifacts.manifest import DEFAULT_KIND as KIND_OF_OLD_MANIFESTS
 from fedbus.artifacts.model_specs import ModelFacts
-from fedbus.artifacts.pixels import pixel_table, to_pixel_values
+from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import encode_examples

@@ -1,0 +1,460 @@
+"""Build a folder of training artifacts and its manifest from a torch model, and check the result against torch."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
+from typing import Any, Protocol
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from fedbus.artifacts.building.diagnosis import user_location
+from fedbus.artifacts.building.folder import describe_files, path_of, staging
+from fedbus.artifacts.building.outputs import Loss, OutputForm, prepare_loss, takes_logits
+from fedbus.artifacts.building.step.files import Parts, describe_norms, estimate_memory, split_model, write_step
+from fedbus.artifacts.building.step.float16 import write_float16
+from fedbus.artifacts.building.step.parity_check import (
+    FLOAT16_TOLERANCE,
+    MaskedGradientError,
+    TorchSteps,
+    check_first_step,
+    check_parity,
+    compare_reduced,
+    find_weak_spots,
+)
+from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
+from fedbus.artifacts.building.training_files import can_train, check_training_files, write_training_files
+from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER
+from fedbus.artifacts.engines.step import StepEngine
+from fedbus.artifacts.errors import EngineError, ExportError, SelfCheckError
+from fedbus.artifacts.manifest import (
+    MANIFEST_NAME,
+    MAX_NAME,
+    ORT_TRAINING,
+    STEP,
+    STEP_HALF,
+    TOKENIZER,
+    TRAINABLE,
+    ArtifactManifest,
+    BuildInfo,
+    OptimizerFacts,
+    ReducedAs,
+    ReducedPrefix,
+    TrainableTensor,
+    artifact_paths,
+)
+from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
+from fedbus.artifacts.normalisation import standardised_levels
+from fedbus.artifacts.options import BuildOptions, check_options, options_for, parse_mode
+from fedbus.artifacts.progress import repeating
+
+# Packages whose versions the manifest records, because they affect the result of a build.
+_PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "onnxruntime-training-cpu")
+# Number of random examples for the comparison with torch. The largest batch in `TorchSteps` has this size.
+_PARITY_EXAMPLES = 5
+# Number of random examples on which a float16 or int8 backbone is compared with the float32 one.
+_COMPARED_EXAMPLES = 32
+# Number of trained operators from which on a build announces that it takes minutes.
+_MANY_OPERATORS = 1000
+
+
+class Buildable(Protocol):
+    """A model that artifacts can be built from, such as ``base_model.BaseModel`` and ``user_model.Model``."""
+
+    @property
+    def name(self) -> str:
+        """Name of the model, which begins the name of the artifacts."""
+
+    @property
+    def kind(self) -> str:
+        """Task type, such as "image-classification"."""
+
+    @property
+    def module(self) -> torch.nn.Module:
+        """The torch module. It returns its outputs as a tensor, or as an object with the tensor in ``logits``."""
+
+    @property
+    def loss(self) -> Loss | None:
+        """Loss function of outputs and targets. None means the mean cross-entropy."""
+
+    @property
+    def tokenizer(self) -> Path | None:
+        """File of the tokenizer, which becomes part of the artifacts."""
+
+    @property
+    def about(self) -> Mapping[str, Any]:
+        """Origin of the model, for the manifest."""
+
+    def describe(self, parameters: int) -> ModelFacts:
+        """Return the manifest's description of the model; `parameters` is the number of all its parameters."""
+
+
+def build_artifacts(
+    base: Buildable,
+    options: BuildOptions,
+    directory: Path,
+    *,
+    command: str,
+    stage: Callable[[str], None] = lambda _: None,
+) -> ArtifactManifest:
+    """Write the artifacts of a model into a folder and return their manifest. The model itself is not changed.
+
+    The files are built and checked in a temporary folder inside the target, then moved into place. The manifest is
+    written last, so a folder with a manifest is complete.
+
+    Args:
+        base: the model.
+        options: the parameters to train and the optimizer settings.
+        directory: the target folder, which is created if necessary.
+        command: the command line that the manifest records.
+        stage: called with a short text before each slow part of the build, and then every few seconds from another
+            thread, to show progress.
+
+    Raises:
+        TrainModeError: the training mode is unknown or does not fit the model.
+        ExportError: an option is out of range, the model cannot be exported, or the target is unsuitable.
+        OutputTakenError: the target contains a file that no build wrote, with the name of an artifact file.
+        ClassNamesError: a class name is too long.
+        SelfCheckError: the exported files compute other results than torch, or results are not finite.
+    """
+    with repeating(stage) as progress:
+        try:
+            return _build(base, options, directory, command, progress)
+        except MaskedGradientError:
+            return _build(base, options, directory, command, progress, exact_masks=True)
+
+
+def _build(
+    base: Buildable,
+    options: BuildOptions,
+    directory: Path,
+    command: str,
+    stage: Callable[[str], None],
+    *,
+    exact_masks: bool = False,
+) -> ArtifactManifest:
+    mode = parse_mode(options.mode)
+    check_options(options)
+    check_module(base.module)
+    # The 1 is a placeholder. The number of parameters is known only below, because LoRA adds some.
+    declared = base.describe(1)
+    inputs = _random_examples(declared, options.seed, _PARITY_EXAMPLES)
+    example = torch.from_numpy(inputs[:2])
+    takes_tokens = isinstance(declared, TextSpec | TextClassifierSpec)
+    model = TrainableModel(base.module, mode, seed=options.seed, tokens=takes_tokens, example=example).eval()
+    spec = base.describe(sum(parameter.numel() for _, parameter in model.plain_parameters()))
+    if not (isinstance(spec, VectorSpec) and spec.quantity):
+        model.read_form(example, len(spec.classes))
+    check_outputs(model, example, spec)
+    options = options_for(spec, options)
+    if isinstance(spec, VectorSpec) and spec.quantity is not None:
+        model.compare_with(torch.from_numpy(standardised_levels(spec.classes, spec.quantity)))
+    with staging(directory) as folder:
+        # onnxruntime's training build decides in which order the trained parameters are stored. So its files are
+        # written first, and the files of the other engines use the same order.
+        training = None
+        if ORT_TRAINING in options.engines and can_train(base.module, options.rule, base.loss):
+            stage("deriving the gradient for onnxruntime's training build")
+            training = write_training_files(folder, model, example, options)
+        trained = training.trainable if training else _trainable(model)
+        stage("exporting the model's graph")
+        parts = split_model(model, list(trained), example)
+        if parts.statistics:
+            trained |= {name: value.numpy() for name, value in parts.statistics.items()}
+            spec = base.describe(spec.parameters_total + sum(value.numel() for value in parts.statistics.values()))
+        loss = None
+        if base.loss is not None:
+            loss = prepare_loss(base.loss, parts.outputs, smoothing=options.label_smoothing, form=model.form)
+        stage(f"writing the graphs of the frozen layers and of one training step{_size_note(parts)}")
+        reduced = None if options.prefix == "float32" else options.prefix
+        step = None
+        if STEP in options.engines:
+            step = write_step(folder, parts, loss, options.rule, reduced, exact_masks=exact_masks)
+        # Float16 is for GPUs, and onnxruntime-web runs loops on the CPU.
+        if step and STEP_HALF in options.engines and not parts.has_loops:
+            # A backbone that is already stored as float16 or int8 is used as it is.
+            for role in ("predict", "step", *(() if reduced or not parts.prefix else ("prefix",))):
+                write_float16(path_of(folder, role), path_of(folder, f"half_{role}"))
+        initial = np.concatenate([values.reshape(-1) for values in trained.values()])
+        path_of(folder, TRAINABLE).write_bytes(initial.astype("<f4").tobytes())
+        if base.tokenizer is not None:
+            shutil.copyfile(base.tokenizer, path_of(folder, TOKENIZER))
+        files = describe_files(folder)
+        draft = ArtifactManifest(
+            version=1,
+            name=f"{base.name} {options.mode}"[:MAX_NAME],
+            kind=base.kind,
+            mode=options.mode,
+            model=spec,
+            inputs=("pixel_values", "labels"),
+            outputs=("loss", "logits"),
+            label_smoothing=options.label_smoothing,
+            optimizer=_optimizer_spec(options),
+            trainable=_layout(trained),
+            trainable_count=len(initial),
+            files=files,
+            engines=_engine_roles(files),
+            prefix=training.prefix if training else None,
+            step=step,
+            memory=estimate_memory(parts),
+            base={
+                "name": base.name,
+                **describe_norms(parts),
+                **_describe_outputs(model.form, base.loss),
+                **{name: value for name, value in base.about.items() if value not in (None, {})},
+            },
+            build=BuildInfo(
+                command=command,
+                seed=options.seed,
+                versions=_versions(),
+                max_gradient_error=0.0,
+                max_logit_error=0.0,
+                fixed_norms=max(0, count_fixed_norms(model) - len(parts.statistics) // 2) or None,
+                dropouts=count_dropouts(base.module) or None,
+            ),
+        )
+        stage("comparing with torch")
+        errors, weak_spots = _check_against_torch(draft, folder, model, inputs, loss, options)
+        about = {**draft.base, "weak_spots": weak_spots} if weak_spots else draft.base
+        manifest = draft.model_copy(update={"build": draft.build.model_copy(update=errors), "base": about})
+        if STEP_HALF in manifest.engines and "half_update_error" not in errors:
+            manifest = _without_float16(manifest, folder)
+        if step and reduced:
+            stage(f"comparing {reduced} with float32")
+            examples = _random_examples(spec, options.seed, _COMPARED_EXAMPLES)
+            difference = _compare_with_float32(manifest, folder, initial, reduced, examples)
+            manifest = manifest.model_copy(update={"step": step.model_copy(update={"reduced": difference})})
+        (folder / MANIFEST_NAME).write_text(manifest.model_dump_json(indent=1) + "\n", encoding="utf-8")
+    return manifest
+
+
+def _size_note(parts: Parts) -> str:
+    """Return a warning for a model whose step takes long to write, such as one with a Python loop over time steps."""
+    count = sum(node.op == "call_function" for node in parts.trained.graph.nodes)
+    cells = any(isinstance(module, torch.nn.RNNCellBase) for module in parts.model.modules())
+    if count < _MANY_OPERATORS and not cells:
+        return ""
+    advice = "; nn.LSTM, nn.GRU and nn.RNN are faster to build than a loop over cells" if cells else ""
+    return f": {count:,} operators, which can take minutes{advice}"
+
+
+def _describe_outputs(form: OutputForm, loss: object) -> dict[str, Any]:
+    """Return the entries of the manifest's `base` for a model that returns probabilities."""
+    return {"activation": form.activation, "loss_of_logits": takes_logits(loss)} if form.activation else {}
+
+
+def _trainable(model: TrainableModel) -> dict[str, NDArray[np.float32]]:
+    return {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
+
+
+def _random_examples(spec: ModelFacts, seed: int, count: int) -> NDArray[np.float32]:
+    """Return random inputs for the model: token ids for text, otherwise normally distributed values."""
+    generator, shape = np.random.default_rng(seed), (count, *spec.input_shape)
+    if isinstance(spec, TextClassifierSpec):
+        ids = generator.integers(0, spec.vocabulary, shape)
+        lengths = generator.integers(1, spec.tokens + 1, (count, 1))
+        return np.where(np.arange(spec.tokens) < lengths, ids, spec.padding).astype(np.float32)
+    if isinstance(spec, TextSpec):
+        return generator.integers(0, len(spec.classes), shape).astype(np.float32)
+    return generator.standard_normal(shape, dtype=np.float32)
+
+
+def _check_against_torch(
+    manifest: ArtifactManifest,
+    folder: Path,
+    model: TrainableModel,
+    inputs: NDArray[np.float32],
+    loss: Loss | None,
+    options: BuildOptions,
+) -> tuple[dict[str, float], list[str]]:
+    """Run each engine's files and compare the results with torch.
+
+    Return the largest differences, by the names of the fields in ``BuildInfo``, and the result of `find_weak_spots`.
+    `half_update_error` is missing if there are no files for float16, or they fail the comparison. Raises SelfCheckError
+    when the files for float32 fail it.
+    """
+    paths = artifact_paths(manifest, folder)
+    errors: dict[str, float] = {}
+    weak_spots: list[str] = []
+    if ORT_TRAINING in manifest.engines:
+        agreement = check_training_files(manifest, paths, model, options)
+        errors = {"max_gradient_error": agreement.gradient, "max_logit_error": agreement.logit}
+    if STEP in manifest.engines:
+        order = [tensor.name for tensor in manifest.trainable]
+        steps = TorchSteps(
+            model, order, loss, options.rule,
+            smoothing=options.label_smoothing, rate=options.learning_rate, seed=options.seed, inputs=inputs,
+        )  # fmt: skip
+        engine = _engine(manifest, _exact_files(manifest, paths, STEP))
+        features = engine.features(inputs)
+        check_first_step(engine, steps, features)
+        step = check_parity(engine, steps, features)
+        weak_spots = find_weak_spots(engine, steps, inputs)
+        errors["max_logit_error"] = max(errors.get("max_logit_error", 0.0), step.outputs)
+        errors |= {"max_loss_error": step.loss, "max_update_error": step.update}
+        # Values of some models exceed the range of float16. Their artifacts have no files for float16.
+        with suppress(SelfCheckError, EngineError):
+            if STEP_HALF in manifest.engines:
+                engine = _engine(manifest, _exact_files(manifest, paths, STEP_HALF))
+                if "half_prefix" in manifest.files:
+                    features = engine.features(inputs)
+                check_first_step(engine, steps, features)
+                errors["half_update_error"] = check_parity(engine, steps, features, tolerance=FLOAT16_TOLERANCE).update
+    return errors, weak_spots
+
+
+def _engine(manifest: ArtifactManifest, files: Mapping[str, Path]) -> StepEngine:
+    """Open an engine that uses all cores, because the frozen layers of large models take seconds."""
+    return StepEngine(manifest, files, threads=os.cpu_count() or 1)
+
+
+def _exact_files(manifest: ArtifactManifest, paths: Mapping[str, Path], engine: str) -> dict[str, Path]:
+    """Return the files of an engine, but with the float32 backbone if its own is stored as float16 or int8."""
+    files = {role.removeprefix("half_"): paths[role] for role in manifest.engines[engine]}
+    return files | ({"prefix": paths["exact_prefix"]} if "exact_prefix" in paths else {})
+
+
+def _without_float16(manifest: ArtifactManifest, folder: Path) -> ArtifactManifest:
+    """Delete the files for float16 and return the manifest without them."""
+    removed = [role for role in manifest.files if role.startswith("half_")]
+    for role in removed:
+        path_of(folder, role).unlink()
+    files = {role: file for role, file in manifest.files.items() if role not in removed}
+    return manifest.model_copy(update={"files": files, "engines": _engine_roles(files)})
+
+
+def _compare_with_float32(
+    manifest: ArtifactManifest,
+    folder: Path,
+    initial: NDArray[np.float32],
+    reduced: ReducedAs,
+    inputs: NDArray[np.float32],
+) -> ReducedPrefix:
+    paths = artifact_paths(manifest, folder)
+    exact = _engine(manifest, _exact_files(manifest, paths, STEP))
+    small = _engine(manifest, {role: paths[role] for role in manifest.engines[STEP]})
+    for engine in (exact, small):
+        engine.begin(initial, None)
+    return compare_reduced(exact, small, reduced, inputs)
+
+
+def _engine_roles(files: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
+    """Return the keys in `files` of the files that each engine opens. Engines with a missing file are left out."""
+    whole = ("training_model", "eval_model", "checkpoint", "optimizer_model")
+    split = ("prefix_model", "suffix_training_model", "suffix_eval_model", "suffix_checkpoint", "optimizer_model")
+    step = tuple(role for role in ("prefix", "predict", "step", "weights") if role in files)
+    half = tuple(f"half_{role}" if f"half_{role}" in files else role for role in step) if "half_step" in files else ()
+    engines = {ORT_TRAINING: split if "prefix_model" in files else whole, STEP: step, STEP_HALF: half}
+    return {engine: roles for engine, roles in engines.items() if roles and files.keys() >= set(roles)}
+
+
+def _optimizer_spec(options: BuildOptions) -> OptimizerFacts:
+    return OptimizerFacts(
+        kind=options.optimizer,
+        stateless=options.optimizer == "sgd",
+        learning_rate=options.learning_rate,
+        learning_rate_initializer=LEARNING_RATE_INITIALIZER,
+        weight_decay=options.weight_decay,
+        clip_norm=options.clip_norm,
+        proximal=options.proximal,
+    )
+
+
+def _versions() -> dict[str, str]:
+    versions = {}
+    for name in _PACKAGES:
+        # Only one of the two onnxruntime packages is installed.
+        with suppress(PackageNotFoundError):
+            versions[name] = version(name)
+    return versions
+
+
+def _layout(tensors: Mapping[str, NDArray[np.float32]]) -> tuple[TrainableTensor, ...]:
+    layout, offset = [], 0
+    for name, values in tensors.items():
+        layout.append(TrainableTensor(name=name, shape=values.shape, offset=offset))
+        offset += values.size
+    return tuple(layout)
+
+
+def check_module(module: object) -> None:
+    """Raise ExportError unless the object is a torch module with initialised parameters."""
+    if not isinstance(module, torch.nn.Module):
+        raise ExportError(
+            f"a model is a torch.nn.Module, not a {type(module).__name__}",
+            hint="pass the module as the first argument of fedbus.Model",
+        )
+    parameters = dict(module.named_parameters())
+    if not parameters:
+        raise ExportError(f"{type(module).__name__} has no parameters, so there is nothing to train")
+    lazy = [name for name, parameter in parameters.items() if torch.nn.parameter.is_lazy(parameter)]
+    if lazy:
+        raise ExportError(
+            f"{lazy[0]} is a lazy parameter, which has no shape before the first forward pass",
+            hint="call the module on an example before you return it, or use layers with fixed sizes",
+        )
+
+
+def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFacts) -> None:
+    """Raise ExportError unless the model returns logits [n, classes], or [n, tokens, classes] for text.
+
+    A model that estimates a quantity must return one value for each example, [n, 1] or [n].
+    """
+    call = f"{spec.architecture}, called with a batch of shape {list(example.shape)},"
+    outputs, returned = _forward(model, example, call)
+    if not isinstance(outputs, torch.Tensor):
+        keys = f" with the keys {', '.join(map(str, outputs))}" if isinstance(outputs, Mapping) else ""
+        raise ExportError(
+            f"{call} returns a {returned}{keys}, and no logits",
+            hint="return the logits as one tensor, as the first entry of a tuple, or under the name logits",
+        )
+    tensor = f"a {returned} that starts with a tensor" if returned in ("tuple", "list") else "a tensor"
+    if isinstance(spec, VectorSpec) and spec.quantity is not None:
+        if outputs.shape not in ((len(example), 1), (len(example),)):
+            raise ExportError(
+                f"{call} returns {tensor} of shape {list(outputs.shape)}, but the labels are quantities, for which a "
+                f"model returns one value: {[len(example), 1]}",
+                hint="end the model with a layer of one output, such as torch.nn.Linear(64, 1)",
+            )
+        return
+    classes = len(spec.classes)
+    positions = [spec.tokens] if isinstance(spec, TextSpec) else []
+    expected = [len(example), *positions, classes]
+    if positions and list(outputs.shape) == [len(example), classes]:
+        raise ExportError(
+            f"{call} returns {list(outputs.shape)}, the logits of one position only; "
+            f"a text model returns logits for every position, {expected}",
+            hint="return the logits of all positions, without selecting the last one, as [:, -1] does",
+        )
+    if list(outputs.shape) != expected:
+        raise ExportError(
+            f"{call} returns {tensor} of shape {list(outputs.shape)}, but {classes} classes need {expected}",
+            hint="return one value for each class of the model, or of --labels",
+        )
+
+
+def _forward(model: torch.nn.Module, example: torch.Tensor, call: str) -> tuple[object, str]:
+    """Return the model's outputs, and the name of the type that the user's module returns.
+
+    `TrainableModel` selects the logits among them. Raises ExportError when the model fails.
+    """
+    types: list[str] = []
+    module = model.wrapped if isinstance(model, TrainableModel) else model
+    hook = module.register_forward_hook(lambda module, inputs, outputs: types.append(type(outputs).__name__))
+    try:
+        with torch.no_grad():
+            return model(example), types[-1]
+    except Exception as error:
+        # The model may raise any exception. The exception's own message explains the failure best.
+        raise ExportError(
+            f"{call} fails{user_location(error)}: {type(error).__name__}: {error}",
+            hint="correct the model's code, or the input declared in fedbus.Model",
+        ) from error
+    finally:
+        hook.remove()

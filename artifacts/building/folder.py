@@ -1,0 +1,159 @@
+"""Define the files of an artifact folder, and replace an earlier build by a new one.
+
+A *role*, such as ``predict``, is the key of a file in the manifest.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, WEIGHTS_FILE, ArtifactFile, describe_file
+from fedbus.bus.process.files import try_lock, write_atomically
+from fedbus.bus.process.outputs import NOTHING, check_output
+from fedbus.data.dataset import JOURNAL_NAME, read_manifest
+from fedbus.data.errors import DatasetError
+from fedbus.data.texts import TOKENIZER_NAME
+
+_ONNX, _BYTES, _SAFETENSORS = "application/onnx", "application/octet-stream", "application/x-safetensors"
+FILES = {
+    TRAINABLE: ("trainable.f32", _BYTES),
+    "training_model": ("training_model.onnx", _ONNX),
+    "eval_model": ("eval_model.onnx", _ONNX),
+    "checkpoint": ("checkpoint", _BYTES),
+    "optimizer_model": ("optimizer_model.onnx", _ONNX),
+    "prefix_model": ("prefix_model.onnx", _ONNX),
+    "suffix_training_model": ("suffix_training_model.onnx", _ONNX),
+    "suffix_eval_model": ("suffix_eval_model.onnx", _ONNX),
+    "suffix_checkpoint": ("suffix_checkpoint", _BYTES),
+    "prefix": ("prefix.onnx", _ONNX),
+    "predict": ("predict.onnx", _ONNX),
+    "step": ("step.onnx", _ONNX),
+    "weights": (WEIGHTS_FILE, _SAFETENSORS),
+    "half_prefix": ("half_prefix.onnx", _ONNX),
+    "half_predict": ("half_predict.onnx", _ONNX),
+    "half_step": ("half_step.onnx", _ONNX),
+    "exact_prefix": ("exact_prefix.onnx", _ONNX),
+    "exact_weights": ("exact_weights.safetensors", _SAFETENSORS),
+    TOKENIZER: (TOKENIZER_NAME, "application/json"),
+}
+"""File name and media type of each role.
+
+`prefix` is the frozen backbone. The two `exact_` files exist only when it is stored as float16 or int8. They hold it in
+float32, for the build's checks and for exports of the trained model.
+"""
+_MANIFEST = r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":'
+"""Matches the first lines of an artifact manifest."""
+_PROGRESS_NAME = "build.partial.json"
+"""Name of a file that exists while a new build is moved into place. It lists the files of this build and the last."""
+_LOCK_WAIT_S = 60
+"""Longest wait for other builds to move their files into place, which takes milliseconds."""
+
+
+def path_of(directory: Path, role: str) -> Path:
+    """Return the path of a role's file in a folder."""
+    return directory / FILES[role][0]
+
+
+def describe_files(directory: Path) -> dict[str, ArtifactFile]:
+    """Return manifest entries by role for the artifact files that exist in a folder."""
+    return {role: describe_file(directory, *file) for role, file in FILES.items() if path_of(directory, role).exists()}
+
+
+@contextmanager
+def staging(directory: Path) -> Iterator[Path]:
+    """Yield a temporary folder. Its files replace those of the target when the block ends without an error.
+
+    The block must also write the manifest. Only files of an earlier build are replaced or removed. If several builds
+    write to the same target, it contains the one that ended last.
+
+    Raises:
+        ExportError: the target contains a dataset, cannot be created, or stays locked by another build.
+        OutputTakenError: the target contains a file that no build wrote, with the name of an artifact file.
+    """
+    new = not directory.exists()
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise ExportError(f"cannot write artifacts to {directory}: {error}", hint="name another folder") from error
+    # A dataset also has a `manifest.json`, or a journal if its preparation has not finished.
+    for name in (MANIFEST_NAME, JOURNAL_NAME):
+        with suppress(DatasetError):
+            read_manifest(directory / name)
+            raise ExportError(
+                f"{directory} contains a dataset, which the artifacts would replace", hint="name another folder"
+            )
+    with _locked(directory):
+        _built_files(directory)
+    folder = Path(tempfile.mkdtemp(prefix=".build-", dir=directory))
+    try:
+        yield folder
+        with _locked(directory):
+            _exchange(folder, directory, _built_files(directory))
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+        if new:
+            # This removes the folder only when it is empty, as after a failed build.
+            with suppress(OSError):
+                directory.rmdir()
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Let only one build at a time read or exchange the files of a folder."""
+    handle, deadline = os.open(directory, os.O_RDONLY), time.monotonic() + _LOCK_WAIT_S
+    try:
+        while not try_lock(handle):
+            if time.monotonic() > deadline:
+                raise ExportError(
+                    f"another build has locked {directory} for {_LOCK_WAIT_S} s", hint="end it, or name another folder"
+                )
+            time.sleep(0.01)
+        yield
+    finally:
+        os.close(handle)
+
+
+def _built_files(directory: Path) -> set[str]:
+    """Return the names of the files that earlier builds wrote into a folder.
+
+    Raises OutputTakenError when a file that no build wrote has the name of an artifact file.
+    """
+    check_output(directory / MANIFEST_NAME, _MANIFEST)
+    built: set[str] = set()
+    for name in (MANIFEST_NAME, _PROGRESS_NAME):
+        with suppress(FileNotFoundError, ValueError):
+            files = json.loads((directory / name).read_bytes())["files"]
+            built |= {file["path"] for file in files.values() if file is not None}
+    for name, _ in FILES.values():
+        if name not in built:
+            check_output(directory / name, NOTHING)
+    return built
+
+
+def _exchange(folder: Path, directory: Path, earlier: set[str]) -> None:
+    """Move the files of a new build into the target, and remove files that only the earlier build had."""
+    manifest = (folder / MANIFEST_NAME).read_bytes()
+    names = {name for name, _ in FILES.values()}
+    built = {name for name in names if (folder / name).exists()}
+    # If this process is interrupted, the next build reads from this list which files it may replace.
+    replaceable = {"files": {name: {"path": name} for name in sorted(names & earlier | built)}}
+    write_atomically(directory / _PROGRESS_NAME, json.dumps(replaceable).encode())
+    # `load_manifest` rejects a folder without a manifest, so a partly replaced build cannot be loaded. An equal build
+    # keeps its manifest, because the process that wrote it may be about to read it.
+    with suppress(FileNotFoundError):
+        if (directory / MANIFEST_NAME).read_bytes() != manifest:
+            (directory / MANIFEST_NAME).unlink()
+    for name in built:
+        os.replace(folder / name, directory / name)
+    for name in names & earlier - built:
+        (directory / name).unlink(missing_ok=True)
+    write_atomically(directory / MANIFEST_NAME, manifest)
+    (directory / _PROGRESS_NAME).unlink()

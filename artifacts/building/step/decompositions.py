@@ -1,0 +1,375 @@
+"""Decompose torch operators, mostly gradients, into operators that ONNX has.
+
+The gradients of convolutions and of pooling extract windows from the images, and multiply matrices.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from functools import cache
+from math import prod
+from typing import Any
+
+import torch
+from torch import Tensor
+from torch._decomp import core_aten_decompositions, get_decompositions
+from torch.nn.functional import pad
+
+aten = torch.ops.aten
+_Extents = Sequence[int]
+
+
+def convolution_backward(
+    gradient: Tensor,
+    images: Tensor,
+    weight: Tensor,
+    bias_sizes: _Extents | None,
+    stride: _Extents,
+    padding: _Extents,
+    dilation: _Extents,
+    transposed: bool,
+    output_padding: _Extents,
+    groups: int,
+    output_mask: Sequence[bool],
+) -> tuple[Tensor | None, Tensor | None, Tensor | None]:
+    """Replace ``aten.convolution_backward``: return the gradients of input, weight and bias that `output_mask` selects.
+
+    The gradient of a convolution's input is a transposed convolution, and vice versa. The gradient of the weight is the
+    product of the input windows with the gradient of the results that the kernel computed from them.
+    """
+    images_gradient = weight_gradient = bias_gradient = None
+    stride, padding, dilation = (per_axis(values, weight.ndim - 2) for values in (stride, padding, dilation))
+    if output_mask[0] and transposed:
+        images_gradient = aten.convolution(gradient, weight, None, stride, padding, dilation, False, [0], groups)
+    elif output_mask[0]:
+        images_gradient = input_gradient(gradient, weight, images.shape[2:], stride, padding, dilation, groups)
+    if output_mask[1]:
+        inputs, results = (gradient, images) if transposed else (images, gradient)
+        weight_gradient = _weight_gradient(inputs, results, weight.shape, stride, padding, dilation, groups)
+    if output_mask[2]:
+        bias_gradient = gradient.sum([0, *range(2, gradient.ndim)])
+    return images_gradient, weight_gradient, bias_gradient
+
+
+def _weight_gradient(
+    inputs: Tensor,
+    results: Tensor,
+    shape: _Extents,
+    stride: _Extents,
+    padding: _Extents,
+    dilation: _Extents,
+    groups: int,
+) -> Tensor:
+    """Return the gradient of a kernel with `shape` [output channels, input channels / groups, ...].
+
+    `inputs` are the images, and `results` is the gradient of the convolution's output. For a transposed convolution, it
+    is the other way round.
+    """
+    # With the batch as last axis, extracting windows copies longer contiguous blocks, which is faster.
+    patches = extract_windows(inputs.movedim(0, -1), shape[2:], stride, padding, dilation, results.shape[2:])
+    patches = patches.reshape(groups, prod(shape[1:]), -1)
+    rows = results.movedim(0, -1).reshape(groups, shape[0] // groups, -1)
+    # Transposing the rows is cheaper than transposing the patches, which are larger.
+    return torch.bmm(patches, rows.transpose(1, 2)).transpose(1, 2).reshape(shape)
+
+
+def input_gradient(
+    gradient: Tensor,
+    weight: Tensor,
+    extents: _Extents,
+    stride: _Extents,
+    padding: _Extents,
+    dilation: _Extents,
+    groups: int = 1,
+) -> Tensor:
+    """Return the gradient of a convolution's input images, whose height and width are `extents`."""
+    missing = [
+        extent - ((count - 1) * step - 2 * edge + gap * (size - 1) + 1)
+        for extent, count, step, edge, gap, size in zip(
+            extents, gradient.shape[2:], stride, padding, dilation, weight.shape[2:], strict=True
+        )
+    ]
+    output_padding = [max(0, difference) for difference in missing]
+    images = aten.convolution(gradient, weight, None, stride, padding, dilation, True, output_padding, groups)
+    for axis, (extent, difference) in enumerate(zip(extents, missing, strict=True), 2):
+        # The windows of a pooling operator may extend beyond the image. Crop the gradient to the image.
+        images = images.narrow(axis, 0, extent) if difference < 0 else images
+    result: Tensor = images
+    return result
+
+
+def extract_windows(
+    images: Tensor,
+    kernel: _Extents,
+    stride: _Extents,
+    padding: _Extents,
+    dilation: _Extents,
+    positions: _Extents,
+    pad_value: float = 0.0,
+) -> Tensor:
+    """Return the values under a kernel at each of its positions.
+
+    For images [a, ..., b], the result is [a, values of the kernel, positions, b]. `positions` contains the number of
+    positions along each axis between a and b.
+    """
+    ends = [(count - 1) * step + gap * (size - 1) + 1
+            for count, step, gap, size in zip(positions, stride, dilation, kernel, strict=True)]  # fmt: skip
+    after = [max(0, end - edge - extent) for end, edge, extent in zip(ends, padding, images.shape[1:-1], strict=True)]
+    if any(padding) or any(after):
+        # pad takes the widths of the last axis first.
+        widths = zip(reversed(padding), reversed(after), strict=True)
+        images = pad(images, [0, 0, *(width for pair in widths for width in pair)], value=pad_value)
+    # Compute for each value of each window its index in the flattened image, one axis after the other.
+    index = torch.zeros(1, 1, dtype=torch.int64)
+    for size, step, gap, count, extent in zip(kernel, stride, dilation, positions, images.shape[1:-1], strict=True):
+        along_axis = torch.arange(size).unsqueeze(1) * gap + torch.arange(count) * step
+        index = index[:, None, :, None] * extent + along_axis.unsqueeze(1)
+        index = index.flatten(0, 1).flatten(1)
+    windows = images.flatten(1, -2).index_select(1, index.flatten())
+    return windows.reshape(images.shape[0], prod(kernel), prod(positions), images.shape[-1])
+
+
+def per_axis(values: _Extents, rank: int) -> list[int]:
+    """Return one number for each axis. torch accepts a single number for all axes."""
+    return list(values) * rank if len(values) == 1 else list(values)
+
+
+def max_pool_backward(
+    gradient: Tensor,
+    images: Tensor,
+    kernel: _Extents,
+    stride: _Extents,
+    padding: _Extents,
+    dilation: _Extents,
+    ceil_mode: bool,
+    indices: Tensor,
+) -> Tensor:
+    """Replace ``aten.max_pool2d_with_indices_backward``. The first of several equal maxima gets the gradient."""
+    kernel, padding, dilation = (per_axis(values, 2) for values in (kernel, padding, dilation))
+    stride, size, positions = per_axis(stride or kernel, 2), math.prod(kernel), gradient.shape[-2:]
+    if (stride, padding, dilation) == (kernel, [0, 0], [1, 1]) and images.shape[-2:] == _times(positions, kernel):
+        return _max_of_tiles_backward(gradient, images, kernel)
+    planes = images.reshape(1, -1, *images.shape[-2:]).movedim(1, -1)
+    (windows,) = extract_windows(planes, kernel, stride, padding, dilation, positions, pad_value=-math.inf)
+    numbers = torch.arange(size).reshape(size, 1, 1)
+    is_largest = (windows.argmax(0) == numbers).to(gradient.dtype)
+    in_windows = is_largest * gradient.reshape(-1, math.prod(positions)).T
+    in_windows = in_windows.permute(2, 0, 1).reshape(-1, size, *positions)
+    # A kernel that moves each value of a window to its position in the image.
+    scatter = torch.eye(size).reshape(size, 1, *kernel)
+    return input_gradient(in_windows, scatter, images.shape[-2:], stride, padding, dilation).reshape(images.shape)
+
+
+def adaptive_max_pool_backward(gradient: Tensor, images: Tensor, indices: Tensor) -> Any:
+    """Replace ``aten.adaptive_max_pool2d_backward`` if the windows tile the image, as a single window does."""
+    extents, positions = images.shape[-2:], gradient.shape[-2:]
+    if any(extent % count for extent, count in zip(extents, positions, strict=True)):
+        return NotImplemented
+    kernel = [extent // count for extent, count in zip(extents, positions, strict=True)]
+    return _max_of_tiles_backward(gradient, images, kernel)
+
+
+def _max_of_tiles_backward(gradient: Tensor, images: Tensor, kernel: _Extents) -> Tensor:
+    """Compute the gradient for windows that tile the image, without copying values into windows and back."""
+    (down, across), count = kernel, gradient.shape[-1]
+    # Multiplying by this matrix repeats the value of each window for all its pixels. Runtimes do this faster than
+    # copying or comparing single values.
+    repeat = torch.eye(count).repeat_interleave(across, 1).tile(1, down)
+
+    def pooled(values: Tensor) -> Tensor:
+        largest: Tensor = aten.max_pool2d_with_indices(values.reshape(images.shape), kernel, kernel)[0]
+        return largest
+
+    def over_tiles(values: Tensor) -> Tensor:
+        return values.reshape(-1, count) @ repeat
+
+    rows = images.reshape(-1, down * count * across)
+    # Number the pixels of a window in descending order. The first maximum then has the highest number of all maxima.
+    numbers = torch.arange(down * across, 0, -1.0).reshape(down, across).tile(1, count).reshape(-1)
+    maxima = (rows == over_tiles(pooled(rows))).to(gradient.dtype) * numbers
+    first = (maxima == over_tiles(pooled(maxima))).to(gradient.dtype)
+    return (first * over_tiles(gradient)).reshape(images.shape)
+
+
+def average_pool_backward(
+    gradient: Tensor,
+    images: Tensor,
+    kernel: _Extents,
+    stride: _Extents,
+    padding: _Extents,
+    ceil_mode: bool,
+    count_include_pad: bool,
+    divisor_override: int | None,
+) -> Tensor:
+    """Replace ``aten.avg_pool2d_backward``. All values of a window get the same gradient."""
+    kernel, padding = per_axis(kernel, 2), per_axis(padding, 2)
+    stride, positions = per_axis(stride or kernel, 2), gradient.shape[-2:]
+    if divisor_override:
+        gradient = gradient / divisor_override
+    else:
+        for axis in (0, 1):
+            counted = padding[axis] if count_include_pad else 0
+            sizes = _window_sizes(
+                positions[axis], kernel[axis], stride[axis], padding[axis], images.shape[axis - 2], counted
+            )
+            gradient = gradient / sizes.reshape(-1, *[1] * (1 - axis))
+    planes = gradient.reshape(-1, 1, *positions)
+    repeat = torch.ones(1, 1, *kernel)
+    return input_gradient(planes, repeat, images.shape[-2:], stride, padding, (1, 1)).reshape(images.shape)
+
+
+def _times(positions: _Extents, kernel: _Extents) -> tuple[int, ...]:
+    return tuple(count * size for count, size in zip(positions, kernel, strict=True))
+
+
+def _window_sizes(count: int, size: int, step: int, edge: int, extent: int, counted: int) -> Tensor:
+    """Return the number of values in each window along an axis, including `counted` padding values at each end.
+
+    The `count` windows of `size` values begin `step` values apart. The first begins `edge` values before the image,
+    whose size along the axis is `extent`.
+    """
+    starts = torch.arange(count) * step - edge
+    return (starts + size).clamp(max=extent + counted) - starts.clamp(min=-counted)
+
+
+def adaptive_average_pool(images: Tensor, positions: _Extents) -> Tensor:
+    """Replace ``aten._adaptive_avg_pool2d`` by a matrix product for each axis."""
+    down, across = (_mean_matrix(extent, count) for extent, count in zip(images.shape[-2:], positions, strict=True))
+    return down @ (images @ across.T)
+
+
+def adaptive_average_pool_backward(gradient: Tensor, images: Tensor) -> Tensor:
+    """Replace ``aten._adaptive_avg_pool2d_backward`` by a matrix product for each axis."""
+    extents = zip(images.shape[-2:], gradient.shape[-2:], strict=True)
+    down, across = (_mean_matrix(extent, count) for extent, count in extents)
+    return down.T @ (gradient @ across)
+
+
+def _mean_matrix(extent: int, count: int) -> Tensor:
+    """Return the weight of each value in each mean along an axis, float32 [count, extent]."""
+    window, value = torch.arange(count).unsqueeze(1), torch.arange(extent)
+    start, end = window * extent // count, ((window + 1) * extent + count - 1) // count
+    return ((start <= value) & (value < end)) / (end - start)
+
+
+# Decompositions from torch. Those in _OWN take precedence.
+_REGISTERED = get_decompositions(
+    (
+        aten.native_group_norm,
+        aten.native_group_norm_backward,
+        aten.embedding_dense_backward,
+        aten.nll_loss_backward,
+        aten._softmax_backward_data,
+        aten._log_softmax_backward_data,
+        aten.native_batch_norm_backward,
+        aten.tanh_backward,
+        aten.sigmoid_backward,
+        aten.select_backward,
+        aten.gelu_backward,
+        aten.slice_backward,
+    )
+)
+
+
+def _threshold_backward(gradient: Tensor, images: Tensor, threshold: float) -> Tensor:
+    """Return the gradient of a ReLU as a product, which is several times faster than the operator ``Where``."""
+    return gradient * (images > threshold).to(gradient.dtype)
+
+
+def _hardtanh_backward(gradient: Tensor, images: Tensor, low: float, high: float) -> Tensor:
+    return gradient * ((images > low) & (images < high)).to(gradient.dtype)
+
+
+def _normal_cdf(values: Tensor) -> Tensor:
+    """Return the cumulative distribution function of the standard normal distribution."""
+    return 0.5 * (values * math.sqrt(0.5)).erf() + 0.5
+
+
+def _gelu(values: Tensor, approximate: str = "none") -> Any:
+    """Return x * cdf(x). The gradient needs the same cdf, so the graph can compute it once for both."""
+    return values * _normal_cdf(values) if approximate == "none" else NotImplemented
+
+
+def _gelu_backward(gradient: Tensor, values: Tensor, approximate: str = "none") -> Any:
+    if approximate != "none":
+        return _REGISTERED[aten.gelu_backward.default](gradient, values, approximate=approximate)
+    scaled = values * math.sqrt(0.5)
+    density = (-0.5 * math.log(2 * math.pi) - scaled * scaled).exp()
+    return gradient * (_normal_cdf(values) + values * density)
+
+
+def _layer_norm_backward(
+    gradient: Tensor,
+    values: Tensor,
+    extents: Sequence[int],
+    mean: Tensor,
+    inverse_deviation: Tensor,
+    weight: Tensor | None,
+    bias: Tensor | None,
+    output_mask: Sequence[bool],
+) -> tuple[Tensor | None, Tensor | None, Tensor | None]:
+    """Return the gradients of input, weight and bias, with as few passes over the activations as possible."""
+    axes = list(range(-len(extents), 0))
+    centred = values - mean
+    values_gradient = weight_gradient = bias_gradient = None
+    if output_mask[0]:
+        scaled = gradient if weight is None else gradient * weight
+        slope = (scaled * centred).mean(axes, keepdim=True) * inverse_deviation * inverse_deviation
+        values_gradient = (scaled - scaled.mean(axes, keepdim=True) - centred * slope) * inverse_deviation
+    if output_mask[1]:
+        weight_gradient = (gradient * (centred * inverse_deviation)).reshape(-1, *extents).sum(0)
+    if output_mask[2]:
+        bias_gradient = gradient.reshape(-1, *extents).sum(0)
+    return values_gradient, weight_gradient, bias_gradient
+
+
+def _variance_and_mean(
+    values: Tensor, axes: Sequence[int] | None = None, *, correction: float = 1, keepdim: bool = False
+) -> Any:
+    if not axes:
+        return NotImplemented
+    mean = values.mean(list(axes), keepdim=True)
+    centred = values - mean
+    count = math.prod(values.shape[axis] for axis in axes)
+    variance = (centred * centred).sum(list(axes), keepdim=keepdim) / (count - correction)
+    return variance, mean if keepdim else mean.reshape(variance.shape)
+
+
+def _squeeze(values: Tensor, axes: Sequence[int]) -> Tensor:
+    squeezed = {axis % values.ndim for axis in axes}
+    return values.reshape([extent for axis, extent in enumerate(values.shape) if axis not in squeezed or extent != 1])
+
+
+def _slice_backward(gradient: Tensor, extents: Sequence[int], axis: int, start: int, end: int, step: int) -> Any:
+    extent = extents[axis]
+    if step != 1 or not isinstance(extent, int):
+        return _REGISTERED[aten.slice_backward.default](gradient, extents, axis, start, end, step)
+    # Pad the gradient with zeros. torch's own decomposition is a scatter, which copies single values.
+    before = min(start % extent if start < 0 else start, extent)
+    after = extent - before - gradient.shape[axis]
+    return pad(gradient, [0, 0] * (len(extents) - axis % len(extents) - 1) + [before, after])
+
+
+_OWN = {
+    aten.slice_backward.default: _slice_backward,
+    aten.var_mean.correction: _variance_and_mean,
+    aten.squeeze.dims: _squeeze,
+    aten.gelu.default: _gelu,
+    aten.gelu_backward.default: _gelu_backward,
+    aten.native_layer_norm_backward.default: _layer_norm_backward,
+    aten.threshold_backward.default: _threshold_backward,
+    aten.hardtanh_backward.default: _hardtanh_backward,
+    aten.convolution_backward.default: convolution_backward,
+    aten.max_pool2d_with_indices_backward.default: max_pool_backward,
+    aten.adaptive_max_pool2d_backward.default: adaptive_max_pool_backward,
+    aten.avg_pool2d_backward.default: average_pool_backward,
+    aten._adaptive_avg_pool2d.default: adaptive_average_pool,
+    aten._adaptive_avg_pool2d_backward.default: adaptive_average_pool_backward,
+}
+
+
+@cache
+def decompositions() -> dict[Any, Callable[..., Any]]:
+    """Return the functions that replace torch operators, by operator."""
+    return {**core_aten_decompositions(), **_REGISTERED, **_OWN}

@@ -1,0 +1,136 @@
+"""Convert a graph of the training step to float16 for GPUs. Its parameters stay float32."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import onnx
+from onnx import GraphProto, NodeProto, TensorProto, numpy_helper
+from onnx.helper import make_attribute, make_tensor, make_tensor_value_info
+
+from fedbus.artifacts import graph_names as names
+from fedbus.artifacts.building.step.trace import GRADIENT_SCALE
+
+_FLOAT32_OPERATORS = ("LayerNormalization", "ScatterND")
+"""Operators that stay in float32. LayerNormalization saves float32 statistics for its gradient. ScatterND does not
+support float16 on all backends."""
+# Casts to these types stay in float32. Their inputs can be token ids, and float16 represents integers exactly only up
+# to 2,048.
+_INTEGERS = (TensorProto.INT32, TensorProto.INT64)
+
+
+def write_float16(exact: Path, path: Path) -> None:
+    """Write the model `exact` so that it computes in float16. Its inputs and outputs stay float32.
+
+    The loss, and the update of parameters and optimizer state, are also computed in float32 (Micikevicius et al. 2018,
+    "Mixed Precision Training"). Both models share the constants in the weights file, which stay float32.
+    """
+    from onnxruntime.transformers.float16 import convert_float_to_float16
+
+    model = onnx.load(exact, load_external_data=False)
+    graph = model.graph
+    for number, node in enumerate(graph.node):
+        node.name = f"node_{number}"
+        for attribute in node.attribute:
+            # The converter does not convert constants that are stored as plain floats.
+            if attribute.name == "value_float":
+                attribute.CopyFrom(make_attribute("value", make_tensor("", TensorProto.FLOAT, (), [attribute.f])))
+    # Turn external constants into inputs, so that the converter leaves them in float32.
+    external = [tensor for tensor in graph.initializer if tensor.data_location == TensorProto.EXTERNAL]
+    for tensor in external:
+        graph.initializer.remove(tensor)
+        graph.input.append(make_tensor_value_info(tensor.name, tensor.data_type, list(tensor.dims)))
+    converted = convert_float_to_float16(
+        model, keep_io_types=True, node_block_list=[node.name for node in _float32_nodes(graph)]
+    )
+    _read_ids_directly(converted.graph)
+    external_names = {tensor.name for tensor in external}
+    inputs = [value for value in converted.graph.input if value.name not in external_names]
+    del converted.graph.input[:]
+    converted.graph.input.extend(inputs)
+    converted.graph.initializer.extend(external)
+    onnx.save(converted, path)
+
+
+def _read_ids_directly(graph: GraphProto) -> None:
+    """Let casts to integers read the values from before the converter's casts to float16 and back.
+
+    Otherwise token ids above 2,048 would be rounded.
+    """
+    casts = [node for node in graph.node if node.op_type == "Cast"]
+    sources = {node.output[0]: node.input[0] for node in casts if _cast_type(node) not in _INTEGERS}
+    for node in casts:
+        while _cast_type(node) in _INTEGERS and node.input[0] in sources:
+            node.input[0] = sources[node.input[0]]
+
+
+def _float32_nodes(graph: GraphProto) -> list[NodeProto]:
+    """Return the nodes that must compute in float32."""
+    loss = {node.name for node in _before(graph, names.LOSS)} & {node.name for node in _after(graph, names.OUTPUTS)}
+    scaled = _scaled_gradient(graph)
+    update = {node.name for value in scaled for node in _after(graph, value)}
+    if scaled:
+        # The update of running statistics depends on the features, but not on the gradient.
+        in_gradient = {node.name for value in scaled for node in _before(graph, value)}
+        updating = {node.name for node in _before(graph, names.NEW_PARAMETERS)} - in_gradient
+        update |= updating & {node.name for node in _after(graph, names.FEATURES)}
+    constants = {tensor.name: tensor for tensor in graph.initializer}
+    return [
+        node
+        for node in graph.node
+        if node.name in loss | update
+        or node.op_type in _FLOAT32_OPERATORS
+        or (node.op_type == "Cast" and _cast_type(node) in _INTEGERS)
+        or _adds_at_indices(node)
+        or _is_over_batch(node, constants)
+    ]
+
+
+def _adds_at_indices(node: NodeProto) -> bool:
+    """Return whether a node adds values at indices, which onnxruntime cannot do in float16."""
+    return node.op_type == "ScatterElements" and any(attribute.s == b"add" for attribute in node.attribute)
+
+
+def _is_over_batch(node: NodeProto, constants: Mapping[str, TensorProto]) -> bool:
+    """Return whether a node is the mean over a batch, as for batch norms. In float16, so many values are inaccurate."""
+    if node.op_type != "ReduceMean" or len(node.input) < 2 or node.input[1] not in constants:
+        return False
+    return 0 in numpy_helper.to_array(constants[node.input[1]])
+
+
+def _scaled_gradient(graph: GraphProto) -> list[str]:
+    """Return the name of the gradient before the division by GRADIENT_SCALE, or [] for a graph without a gradient."""
+    scales = {
+        tensor.name
+        for tensor in graph.initializer
+        if tensor.data_type == TensorProto.FLOAT
+        and not tensor.dims
+        and numpy_helper.to_array(tensor) == 1 / GRADIENT_SCALE
+    }
+    scaled = [node for node in _before(graph, names.NEW_PARAMETERS) if node.op_type == "Mul" and scales & {*node.input}]
+    return [name for node in scaled[-1:] for name in node.input if name not in scales]
+
+
+def _after(graph: GraphProto, value: str) -> list[NodeProto]:
+    """Return the nodes that depend on a value, in order."""
+    dependent, nodes = {value}, []
+    for node in graph.node:
+        if dependent & {*node.input}:
+            dependent |= {*node.output}
+            nodes.append(node)
+    return nodes
+
+
+def _before(graph: GraphProto, value: str) -> list[NodeProto]:
+    """Return the nodes that a value depends on, in order."""
+    needed, nodes = {value}, []
+    for node in reversed(graph.node):
+        if needed & {*node.output}:
+            needed |= {*node.input}
+            nodes.append(node)
+    return nodes[::-1]
+
+
+def _cast_type(node: NodeProto) -> int:
+    return int(next(attribute.i for attribute in node.attribute if attribute.name == "to"))

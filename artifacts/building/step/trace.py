@@ -1,0 +1,348 @@
+"""Trace a training step into one graph of torch's core operators: forward pass, loss, gradient and parameter update."""
+
+from __future__ import annotations
+
+import math
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, replace
+from itertools import accumulate
+from operator import attrgetter
+from typing import Any
+
+import torch
+from torch import Tensor
+from torch._decomp import get_decompositions
+from torch._dispatch.python import enable_python_dispatcher
+from torch._dynamo.source import ConstantSource
+from torch._subclasses import FakeTensorMode
+from torch.export import Dim, ExportedProgram, export
+from torch.fx import GraphModule
+from torch.fx.experimental.proxy_tensor import make_fx
+from torch.fx.experimental.symbolic_shapes import DimDynamic, ShapeEnv, StatelessSymbolicContext
+from torch.nn.attention import SDPBackend, sdpa_kernel
+
+from fedbus.artifacts.building.outputs import Loss
+from fedbus.artifacts.building.step.batch_norms import with_batch_statistics
+from fedbus.artifacts.building.step.decompositions import decompositions
+from fedbus.artifacts.building.step.loops import RecurrentLayersAsLoops
+from fedbus.artifacts.building.step.rewriting import simplify_graph, simplify_shapes
+from fedbus.artifacts.options import BETAS, EPSILON, MOMENTUM, STATE_ROWS, OptimizerKind, UpdateRule
+
+GRADIENT_SCALE = 1024.0
+"""The loss is multiplied by this factor before backpropagation, and the gradient divided by it afterwards.
+
+Otherwise small gradients would become zero in float16 (`float16.py`). Multiplying by a power of two is exact
+in float32.
+"""
+_EXACT_MASKS = get_decompositions([torch.ops.aten.threshold_backward, torch.ops.aten.hardtanh_backward])
+"""Gradients that select values. Those in `decompositions` multiply by 0 or 1 instead, which is faster."""
+
+
+@dataclass(frozen=True)
+class Layout:
+    """Layout of the trained tensors in one flat vector.
+
+    Attributes:
+        shapes: names and shapes of the tensors, in order.
+        statistics: names of the last tensors if they are running statistics of batch norms, for which there is no
+            gradient; see `batch_norms.py`.
+    """
+
+    shapes: Mapping[str, torch.Size]
+    statistics: tuple[str, ...] = ()
+
+    @property
+    def count(self) -> int:
+        """Number of values in the vector."""
+        return sum(shape.numel() for shape in self.shapes.values())
+
+    @property
+    def learned(self) -> int:
+        """Number of values that have a gradient. They come first."""
+        return self.count - sum(self.shapes[name].numel() for name in self.statistics)
+
+    def tensors(self, flat: Tensor) -> dict[str, Tensor]:
+        """Return the tensors by name, as views of the vector float32 [count]."""
+        # Slices instead of one Split operator, which could have more outputs than a GPU can bind to a shader.
+        ends = accumulate(shape.numel() for shape in self.shapes.values())
+        return {
+            name: flat[end - shape.numel() : end].view(shape)
+            for (name, shape), end in zip(self.shapes.items(), ends, strict=True)
+        }
+
+
+@dataclass(frozen=True)
+class Traced:
+    """A traced program, and a mapping from the names of its constants to their names in the model."""
+
+    program: ExportedProgram
+    constants: Mapping[str, str]
+
+
+def cross_entropy(outputs: Tensor, targets: Tensor) -> Tensor:
+    """Return the mean cross-entropy of logits [n, ..., classes] for soft targets.
+
+    The sum of a target row is the weight of that row in the mean.
+    """
+    # Written out, because onnxruntime's GPU backends run the LogSoftmax operator on the CPU.
+    shifted = outputs - outputs.amax(-1, keepdim=True).detach()
+    log_probabilities = shifted - shifted.exp().sum(-1, keepdim=True).log()
+    return -(targets * log_probabilities).sum() / targets.sum()
+
+
+def export_graph(model: torch.nn.Module, example: Tensor) -> GraphModule:
+    """Export the forward pass as a graph of operators with a dynamic batch size. Parameters keep their names."""
+    is_recurrent = any(isinstance(module, torch.nn.RNNBase) for module in model.modules())
+    with RecurrentLayersAsLoops() if is_recurrent else nullcontext():
+        graph = export(model.eval(), (example,), dynamic_shapes=({0: _batch()},)).module(check_guards=False)
+    # Refer to a shared parameter or buffer by its first name everywhere.
+    first_names = {id(value): name for name, value in (*model.named_parameters(), *model.named_buffers())}
+    tensors = (*model.named_parameters(remove_duplicate=False), *model.named_buffers(remove_duplicate=False))
+    names = {name: first_names[id(value)] for name, value in tensors}
+    for node in graph.graph.find_nodes(op="get_attr"):
+        node.target = names.get(node.target, node.target)
+    simplify_graph(graph)
+    return graph
+
+
+class _Step(torch.nn.Module):
+    """A traced function that gets its last arguments, the frozen tensors, from buffers of this module."""
+
+    def __init__(self, graph: GraphModule, constants: Mapping[str, Tensor]) -> None:
+        super().__init__()
+        self.graph = graph
+        self.names = [f"frozen_{number}" for number in range(len(constants))]
+        for name, value in zip(self.names, constants.values(), strict=True):
+            self.register_buffer(name, value)
+
+    # The exported ONNX files contain the name `given`, so another name would change them.
+    def forward(self, *given: Tensor) -> Any:
+        return self.graph(*given, *(getattr(self, name) for name in self.names))
+
+
+def trace_step(
+    model: GraphModule,
+    layout: Layout,
+    loss: Loss,
+    rule: UpdateRule,
+    example: Tensor,
+    targets: Tensor,
+    *,
+    exact_masks: bool = False,
+) -> Traced:
+    """Trace a training step as a program.
+
+    Its arguments are (features, targets, parameters, rate, state, step, anchor) and its results (loss, outputs,
+    parameters, state). Arguments and results that the update rule does not need are left out.
+
+    The features are the inputs of ``model``: the activations of the frozen backbone, if there is one. The parameters
+    are one flat vector. ``rate`` is the learning rate, ``state`` the optimizer's state, and ``step`` the number of
+    the step. ``anchor`` contains the parameters at the beginning of the task. With ``exact_masks``, the gradient of a
+    ReLU is 0 where torch's is, even if the gradient that it gets there is infinite. This takes more time.
+    """
+    frozen = frozen_tensors(model, layout)
+    learned = layout.learned
+    in_training = with_batch_statistics(model, layout.statistics) if layout.statistics else model
+
+    def step(features: Tensor, targets: Tensor, parameters: Tensor, rate: Tensor, *rest: Tensor) -> tuple[Tensor, ...]:
+        extra, constants = rest[: len(rest) - len(frozen)], rest[len(rest) - len(frozen) :]
+        tensors = {name: part.detach() for name, part in layout.tensors(parameters).items()}
+        with_gradient = [part.requires_grad_() for name, part in tensors.items() if name not in layout.statistics]
+        state = {**tensors, **dict(zip(frozen, constants, strict=True))}
+        results = torch.func.functional_call(in_training, state, (features,))
+        outputs, *statistics = results if layout.statistics else (results,)
+        value = loss(outputs, targets)
+        gradients = torch.autograd.grad(
+            value * GRADIENT_SCALE, with_gradient, allow_unused=True, materialize_grads=True
+        )
+        flat_gradient = torch.cat([gradient.reshape(-1) for gradient in gradients]) * (1 / GRADIENT_SCALE)
+        inputs = _update_inputs(rule, parameters, rate, extra)
+        if statistics:
+            new_parameters, new_state = apply_update(_first(inputs, learned), flat_gradient, rule)
+            new_parameters = torch.cat([new_parameters, *(part.detach().reshape(-1) for part in statistics)])
+            if new_state is not None and inputs.state is not None:
+                new_state = torch.cat([new_state, inputs.state[:, learned:]], 1)
+        else:
+            new_parameters, new_state = apply_update(inputs, flat_gradient, rule)
+        return (value.detach(), outputs.detach(), new_parameters) + (() if new_state is None else (new_state,))
+
+    flat = torch.zeros(layout.count)
+    inputs = (example, targets, flat, torch.tensor(0.1), *_optional_inputs(rule, flat))
+    table = {**decompositions(), **_EXACT_MASKS} if exact_masks else decompositions()
+    # Constants are passed as arguments, because tracing cannot mix real tensors with tensors of a symbolic batch size.
+    with _without_fused_kernels():
+        graph = _decompose(step, [*inputs, *frozen.values()], batched=2, table=table)
+        constants = _lift_constants(graph)
+        simplify_shapes(graph)
+        whole = _Step(graph, {**frozen, **constants})
+        batched = {0: _batch()}
+        program = export(whole, inputs, dynamic_shapes={"given": (batched, batched, *(None for _ in inputs[2:]))})
+    # The other constants are not part of the model, so the weights file does not contain them.
+    return Traced(program, dict(zip(whole.names, frozen, strict=False)))
+
+
+def _lift_constants(graph: GraphModule) -> dict[str, Tensor]:
+    """Turn the constants of a traced function, such as class weights of its loss, into its last arguments.
+
+    Return their values by name.
+    """
+    constants: dict[str, Tensor] = {}
+    last = graph.graph.find_nodes(op="placeholder")[-1]
+    for node in graph.graph.find_nodes(op="get_attr"):
+        name = str(node.target)
+        if name not in constants:
+            value = getattr(graph, name)
+            # Losses compute in float32, but a constant from numpy can still be stored as float64.
+            constants[name] = value.float() if value.dtype == torch.float64 else value
+            with graph.graph.inserting_after(last):
+                last = graph.graph.placeholder(name)
+            last.meta = dict(node.meta)
+        argument = next(place for place in graph.graph.find_nodes(op="placeholder") if place.target == name)
+        node.replace_all_uses_with(argument)
+        graph.graph.erase_node(node)
+    for name in constants:
+        delattr(graph, name)
+    for node in graph.graph.find_nodes(op="call_function", target=torch.ops.aten.lift_fresh_copy.default):
+        node.replace_all_uses_with(node.args[0])
+    return constants
+
+
+def _decompose(
+    function: Callable[..., Any], arguments: Sequence[Tensor], batched: int, table: Mapping[Any, Callable[..., Any]]
+) -> GraphModule:
+    """Decompose a function into core operators, with the functions in `table`.
+
+    The first `batched` arguments share a symbolic batch size along their first axis. All other sizes are fixed numbers,
+    which makes tracing much faster.
+    """
+    # The loss may use other tensors, such as class weights. They become constants of the graph.
+    mode = FakeTensorMode(shape_env=ShapeEnv(), allow_non_fake_inputs=True)
+    fakes = []
+    for position, tensor in enumerate(arguments):
+        sizes = [DimDynamic.STATIC] * tensor.ndim
+        if position < batched:
+            sizes[0] = DimDynamic.DUCK
+        context: Any = StatelessSymbolicContext(dynamic_sizes=sizes)
+        fakes.append(mode.from_tensor(tensor, source=ConstantSource(f"given_{position}"), symbolic_context=context))
+    with mode, enable_python_dispatcher():
+        graph: GraphModule = make_fx(function, decomposition_table=table)(*fakes)
+    return graph
+
+
+class _Prediction(torch.nn.Module):
+    def __init__(self, model: GraphModule, layout: Layout) -> None:
+        super().__init__()
+        self.model, self.layout = model, layout
+
+    def forward(self, features: Tensor, parameters: Tensor) -> Any:
+        return torch.func.functional_call(self.model, self.layout.tensors(parameters), (features,))
+
+
+def trace_prediction(model: GraphModule, layout: Layout, example: Tensor) -> Traced:
+    """Trace the forward pass as a program from (features, parameters) to outputs."""
+    shapes = ({0: _batch()}, None)
+    with _without_fused_kernels():
+        program = export(_Prediction(model, layout), (example, torch.zeros(layout.count)), dynamic_shapes=shapes)
+    return Traced(program, {f"model.{name}": name for name in frozen_tensors(model, layout)})
+
+
+def trace_prefix(model: GraphModule, example: Tensor) -> Traced:
+    """Trace the frozen backbone as a program from inputs to features."""
+    with _without_fused_kernels():
+        program = export(model, (example,), dynamic_shapes=({0: _batch()},))
+    return Traced(program, {name: name for name in frozen_tensors(model, Layout({}))})
+
+
+def _optional_inputs(rule: UpdateRule, flat: Tensor) -> list[Tensor]:
+    rows = STATE_ROWS[rule.optimizer]
+    state = [torch.zeros(rows, len(flat)), torch.tensor(1.0)] if rows else []
+    return [*state, *([flat.clone()] if rule.proximal else [])]
+
+
+def _update_inputs(rule: UpdateRule, parameters: Tensor, rate: Tensor, extra: Sequence[Tensor]) -> UpdateInputs:
+    rest = list(extra)
+    state, step = (rest.pop(0), rest.pop(0)) if STATE_ROWS[rule.optimizer] else (None, None)
+    return UpdateInputs(parameters, rate, state, step, rest.pop(0) if rule.proximal else None)
+
+
+def _first(inputs: UpdateInputs, count: int) -> UpdateInputs:
+    """Return the inputs for the first parameters."""
+    state = None if inputs.state is None else inputs.state[:, :count]
+    anchor = None if inputs.anchor is None else inputs.anchor[:count]
+    return replace(inputs, parameters=inputs.parameters[:count], state=state, anchor=anchor)
+
+
+def frozen_tensors(model: GraphModule, layout: Layout) -> dict[str, Tensor]:
+    """Return the frozen parameters, buffers and constants that the graph uses, by name."""
+    used = [str(node.target) for node in model.graph.find_nodes(op="get_attr")]
+    tensors = {name: value for name in dict.fromkeys(used) if isinstance(value := attrgetter(name)(model), Tensor)}
+    return {name: value.detach() for name, value in tensors.items() if name not in layout.shapes}
+
+
+def _batch() -> Any:
+    return Dim("batch", min=1, max=1 << 16)
+
+
+@contextmanager
+def _without_fused_kernels() -> Iterator[None]:
+    """Trace without the fused kernels of some CPUs, which appear as single operators that cannot be exported."""
+    with warnings.catch_warnings():
+        # On machines without an Intel GPU, torch warns that there is none.
+        warnings.simplefilter("ignore", UserWarning)
+        with torch.backends.mkldnn.flags(enabled=False), sdpa_kernel(SDPBackend.MATH):
+            yield
+
+
+@dataclass(frozen=True)
+class UpdateInputs:
+    """Inputs of a parameter update, except the gradient.
+
+    Attributes:
+        parameters: float32 [n].
+        rate: the learning rate, a scalar.
+        state: the optimizer state, float32 [rows, n]. None for plain SGD.
+        step: the number of this step as a scalar, starting from 1. None for plain SGD.
+        anchor: the parameters at the beginning of the task, float32 [n]. None without a proximal term.
+    """
+
+    parameters: Tensor
+    rate: Tensor
+    state: Tensor | None = None
+    step: Tensor | None = None
+    anchor: Tensor | None = None
+
+
+def apply_update(inputs: UpdateInputs, gradient: Tensor, rule: UpdateRule) -> tuple[Tensor, Tensor | None]:
+    """Return the parameters and the optimizer state after a step with a gradient float32 [n].
+
+    The proximal term adds mu (p - anchor) to the gradient (FedProx, Li et al. 2020, arXiv 1812.06127). Weight decay is
+    decoupled from the gradient (Loshchilov and Hutter 2019, arXiv 1711.05101): it reduces p by rate * decay * p. AdamW
+    adds epsilon to the root of the second moment before bias correction, as onnxruntime's training build does.
+    """
+    if inputs.anchor is not None:
+        gradient = gradient + rule.proximal * (inputs.parameters - inputs.anchor)
+    if rule.clip_norm is not None:
+        norm = (gradient * gradient).sum().sqrt()
+        gradient = gradient * torch.clamp(rule.clip_norm / (norm + 1e-6), max=1.0)
+    change, state = _direction(inputs, gradient, rule.optimizer)
+    parameters = inputs.parameters - inputs.rate * change
+    if rule.weight_decay:
+        parameters = parameters - inputs.rate * rule.weight_decay * parameters
+    return parameters, state
+
+
+def _direction(inputs: UpdateInputs, gradient: Tensor, optimizer: OptimizerKind) -> tuple[Tensor, Tensor | None]:
+    if inputs.state is None:
+        return gradient, None
+    if optimizer == "momentum":
+        velocity = MOMENTUM * inputs.state[0] + gradient
+        return velocity, velocity.unsqueeze(0)
+    if inputs.step is None:
+        raise ValueError("AdamW needs the step number")
+    first = BETAS[0] * inputs.state[0] + (1 - BETAS[0]) * gradient
+    second = BETAS[1] * inputs.state[1] + (1 - BETAS[1]) * gradient * gradient
+    # beta ** step, computed with exp because some GPU backends run the Pow operator on the CPU.
+    corrections = [1 - torch.exp(inputs.step * math.log(beta)) for beta in BETAS]
+    return corrections[1].sqrt() / corrections[0] * first / (second.sqrt() + EPSILON), torch.stack([first, second])

@@ -1,0 +1,291 @@
+"""Write the files of a Vision Transformer for onnxruntime's training build, and compare their results with torch."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import onnx
+import torch
+from numpy.typing import NDArray
+
+from fedbus.artifacts.building.folder import path_of
+from fedbus.artifacts.building.trainable_model import TrainableModel
+from fedbus.artifacts.building.training_graphs import (
+    build_optimizer,
+    build_training_graphs,
+    export_forward,
+    export_prefix,
+)
+from fedbus.artifacts.engines import why_no_training_build
+from fedbus.artifacts.engines.ort_training import NativeTrainer
+from fedbus.artifacts.errors import ExportError, SelfCheckError
+from fedbus.artifacts.graph_names import ACTIVATIONS, PIXELS
+from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, BackboneSpec
+from fedbus.artifacts.options import BuildOptions, TrainMode, UpdateRule, parse_mode
+
+
+@dataclass(frozen=True)
+class TrainingFiles:
+    """Description of the written files.
+
+    `trainable` contains the initial values of the trainable parameters by name, in the order in which onnxruntime
+    stores them. `prefix` describes the frozen backbone, if there are separate files for it.
+    """
+
+    trainable: dict[str, NDArray[np.float32]]
+    prefix: BackboneSpec | None
+
+
+def can_train(model: torch.nn.Module, rule: UpdateRule, loss: object) -> bool:
+    """Return whether the training build is installed and supports this model, optimizer and loss."""
+    supported = getattr(getattr(model, "config", None), "model_type", None) == "vit" and loss is None
+    return supported and rule.optimizer != "momentum" and not rule.proximal and why_no_training_build() is None
+
+
+def write_training_files(
+    directory: Path, model: TrainableModel, example: torch.Tensor, options: BuildOptions
+) -> TrainingFiles:
+    """Write the files of the whole model and of its optimizer.
+
+    If the mode trains only the last layers, also write separate files for the frozen backbone and the trained part.
+    Raises ExportError when the model cannot be exported, or onnxruntime cannot derive its gradient.
+    """
+    mode, smoothing = parse_mode(options.mode), options.label_smoothing
+    trainable = _write_graphs(directory, "", model, example, PIXELS, smoothing)
+    split = _write_split(directory, model, mode, example, trainable, smoothing) if has_frozen_prefix(mode) else None
+    optimizer = build_optimizer(
+        "adamw" if options.optimizer == "adamw" else "sgd",
+        learning_rate=options.learning_rate,
+        weight_decay=options.weight_decay,
+        clip_norm=options.clip_norm,
+    )
+    path_of(directory, "optimizer_model").write_bytes(optimizer)
+    return TrainingFiles(trainable, split)
+
+
+def check_training_files(
+    manifest: ArtifactManifest, paths: Mapping[str, Path], model: TrainableModel, options: BuildOptions
+) -> Agreement:
+    """Compare the results of the files with torch. Return the largest differences in gradients and logits.
+
+    This checks the files of the whole model and, if they exist, those of the separate backbone and trained part. Raises
+    SelfCheckError when a difference is too large.
+    """
+    whole = {role: path for role, path in paths.items() if role != "prefix_model"}
+    agreements = []
+    initial = np.fromfile(paths[TRAINABLE], "<f4").astype(np.float32)
+    for files in (whole, paths) if manifest.prefix else (whole,):
+        trainer = NativeTrainer(manifest, files)
+        agreements.append(
+            check_artifacts(trainer, model, initial, label_smoothing=options.label_smoothing, seed=options.seed)
+        )
+    return Agreement(
+        gradient=max(agreement.gradient for agreement in agreements),
+        logit=max(agreement.logit for agreement in agreements),
+    )
+
+
+def _write_graphs(
+    directory: Path, part: str, model: TrainableModel, example: torch.Tensor, source: str, smoothing: float
+) -> dict[str, NDArray[np.float32]]:
+    graphs = build_training_graphs(
+        export_forward(model, example, source=source),
+        trainable={name for name, parameter in model.plain_parameters() if parameter.requires_grad},
+        frozen={name for name, parameter in model.plain_parameters() if not parameter.requires_grad},
+        label_smoothing=smoothing,
+    )
+    onnx.save(graphs.training_model, path_of(directory, f"{part}training_model"))
+    onnx.save(graphs.eval_model, path_of(directory, f"{part}eval_model"))
+    graphs.save_checkpoint(path_of(directory, f"{part}checkpoint"))
+    return graphs.trainable
+
+
+def _write_split(
+    directory: Path,
+    model: TrainableModel,
+    mode: TrainMode,
+    example: torch.Tensor,
+    trainable: Mapping[str, NDArray[np.float32]],
+    smoothing: float,
+) -> BackboneSpec:
+    prefix = FrozenPrefix(model, mode).eval()
+    with torch.no_grad():
+        activations = prefix(example)
+    onnx.save(export_prefix(prefix, example), path_of(directory, "prefix_model"))
+    suffix = TrainableSuffix(model, mode).eval()
+    order = _write_graphs(directory, "suffix_", suffix, activations, ACTIVATIONS, smoothing)
+    if list(order) != list(trainable):
+        raise ExportError("the trained part stores its parameters in another order than the whole model")
+    return BackboneSpec(input=PIXELS, output=ACTIVATIONS, shape=tuple(activations.shape[1:]))
+
+
+class FrozenPrefix(torch.nn.Module):
+    """The frozen backbone of a Vision Transformer, from pixel values to activations.
+
+    For the modes "head" and "head-weight", the activations [n, hidden] are the classifier's inputs. Otherwise they are
+    the inputs [n, tokens, hidden] of the first trained block.
+    """
+
+    def __init__(self, whole: TrainableModel, mode: TrainMode) -> None:
+        super().__init__()
+        self.wrapped = whole.wrapped
+        self._first_trained = _first_trained_block(whole.wrapped, mode)
+
+    def forward(self, pixel_values: torch.Tensor) -> torch.Tensor:
+        """Return activations, float32."""
+        vit: Any = self.wrapped.vit
+        hidden: torch.Tensor = vit.embeddings(pixel_values)
+        for layer in vit.layers[: self._first_trained]:
+            hidden = layer(hidden)
+        return vit.layernorm(hidden)[:, 0] if self._first_trained is None else hidden
+
+
+class TrainableSuffix(TrainableModel):
+    """The trained part of a Vision Transformer, from activations to logits. It shares its parameters with the model."""
+
+    def __init__(self, whole: TrainableModel, mode: TrainMode) -> None:
+        torch.nn.Module.__init__(self)
+        self.wrapped = whole.wrapped
+        self._first_trained = _first_trained_block(whole.wrapped, mode)
+
+    def forward(self, activations: torch.Tensor) -> torch.Tensor:
+        """Return logits float32 [n, classes]."""
+        model: Any = self.wrapped
+        hidden = activations
+        if self._first_trained is not None:
+            for layer in model.vit.layers[self._first_trained :]:
+                hidden = layer(hidden)
+            hidden = model.vit.layernorm(hidden)[:, 0]
+        logits: torch.Tensor = model.classifier(hidden)
+        return logits
+
+    def plain_parameters(self) -> Iterator[tuple[str, torch.nn.Parameter]]:
+        """Yield the name and value of every parameter outside the frozen backbone."""
+        frozen = tuple(f"vit.layers.{number}." for number in range(self._first_trained or 0))
+        for name, parameter in super().plain_parameters():
+            in_last_blocks = name.startswith(("vit.layers.", "vit.layernorm.")) and not name.startswith(frozen)
+            if name.startswith("classifier.") or (self._first_trained is not None and in_last_blocks):
+                yield name, parameter
+
+
+def has_frozen_prefix(mode: TrainMode) -> bool:
+    """Return whether a mode trains only the last layers, so that the others can run separately as a backbone."""
+    return mode.kind in ("head", "head-weight", "last")
+
+
+def _first_trained_block(model: torch.nn.Module, mode: TrainMode) -> int | None:
+    """Return the index of the first trained block, or None when the mode trains only the head."""
+    layers: Any = model.config.num_hidden_layers  # type: ignore[union-attr]
+    return int(layers) - mode.size if mode.kind == "last" else None
+
+
+# Largest accepted relative differences. Summing float32 values in another order changes results by about 1e-6. A wrong
+# graph or a swapped tensor changes them by far more.
+GRADIENT_TOLERANCE = LOGIT_TOLERANCE = 1e-4
+# Learning rate of the step that measures the gradient. Parameters change by rate * gradient, so a large rate makes the
+# rounding error of the parameters negligible.
+_PROBE_RATE = 1024.0
+# Number of random examples in this step.
+_BATCH = 3
+
+
+@dataclass(frozen=True)
+class Agreement:
+    """Relative differences between the artifacts and torch.
+
+    `gradient` is the largest L2 norm of the difference in one tensor's gradient, relative to the norm of the whole
+    gradient. It is not relative to the tensor's own gradient, which is zero for some tensors, such as the bias of an
+    attention layer's keys. `logit` is the largest difference in a logit, relative to the largest logit.
+    """
+
+    gradient: float
+    logit: float
+
+
+def check_artifacts(
+    trainer: NativeTrainer,
+    reference: TrainableModel,
+    initial: NDArray[np.float32],
+    *,
+    label_smoothing: float,
+    seed: int,
+) -> Agreement:
+    """Compare the trainer's logits and gradients with those of the torch model `reference`.
+
+    Return the largest differences: in the logits at the initial parameters, and in the gradients at perturbed ones.
+    `initial` contains the initial parameters in the order of the manifest, float32 [trainable_count].
+
+    The check replaces the trainer's optimizer, and changes the parameters of trainer and reference. Raises
+    SelfCheckError when a difference exceeds its tolerance, or when the trainer does not begin with the parameters
+    `initial` in this order.
+    """
+    if not np.array_equal(trainer.parameters(), initial):
+        raise SelfCheckError("the training session stores its parameters in another order than the manifest")
+    model = trainer.manifest.model
+    generator = np.random.default_rng(seed)
+    pixels = generator.standard_normal((_BATCH, *model.input_shape), dtype=np.float32)
+    labels = generator.integers(0, len(model.classes), _BATCH)
+    _load(trainer.manifest, reference, initial)
+    with torch.no_grad():
+        expected = reference(torch.from_numpy(pixels[:2])).numpy()
+    logit = float(np.abs(trainer.predict(pixels[:2]) - expected).max() / max(np.abs(expected).max(), 1e-9))
+
+    # LoRA's B is initially zero, which makes the gradient of A zero. With perturbed parameters, both have a gradient.
+    perturbed = initial + np.float32(0.02) * generator.standard_normal(len(initial), dtype=np.float32)
+    expected = _reference_gradient(trainer.manifest, reference, perturbed, pixels, labels, label_smoothing)
+    difference = _gradient(trainer, perturbed, pixels, labels) - expected
+    spans = [slice(tensor.offset, tensor.offset + tensor.count) for tensor in trainer.manifest.trainable]
+    # Python's max would ignore a NaN.
+    largest = float(np.max([np.linalg.norm(difference[span]) for span in spans]))
+    gradient = largest / max(float(np.linalg.norm(expected)), 1e-9)
+    if not (logit <= LOGIT_TOLERANCE and gradient <= GRADIENT_TOLERANCE):
+        raise SelfCheckError(
+            f"artifacts differ from torch: logits by {logit:.2g}, gradients by {gradient:.2g}",
+            hint="this is a bug in the export; report it with the model's configuration",
+        )
+    return Agreement(gradient=gradient, logit=logit)
+
+
+def _gradient(
+    trainer: NativeTrainer, parameters: NDArray[np.float32], pixels: NDArray[np.float32], labels: NDArray[np.int64]
+) -> NDArray[np.float64]:
+    """Return the gradient, computed from the change that one step of plain SGD makes to the parameters."""
+    trainer.set_optimizer(build_optimizer("sgd", learning_rate=_PROBE_RATE))
+    trainer.load_parameters(parameters)
+    trainer.train_step(pixels, labels)
+    return (parameters.astype(np.float64) - trainer.parameters()) / _PROBE_RATE
+
+
+def _load(
+    manifest: ArtifactManifest, reference: TrainableModel, parameters: NDArray[np.float32]
+) -> dict[str, torch.nn.Parameter]:
+    """Copy the parameter buffer into the torch model, and return the model's parameters by name."""
+    named = dict(reference.plain_parameters())
+    with torch.no_grad():
+        for tensor in manifest.trainable:
+            values = parameters[tensor.offset : tensor.offset + tensor.count].reshape(tensor.shape)
+            named[tensor.name].copy_(torch.from_numpy(values))
+    return named
+
+
+def _reference_gradient(
+    manifest: ArtifactManifest,
+    reference: TrainableModel,
+    parameters: NDArray[np.float32],
+    pixels: NDArray[np.float32],
+    labels: NDArray[np.int64],
+    label_smoothing: float,
+) -> NDArray[np.float64]:
+    named = _load(manifest, reference, parameters)
+    reference.zero_grad()
+    loss = torch.nn.functional.cross_entropy(
+        reference(torch.from_numpy(pixels)), torch.from_numpy(labels), label_smoothing=label_smoothing
+    )
+    loss.backward()
+    gradients = [named[tensor.name].grad for tensor in manifest.trainable]
+    parts = [np.zeros(0) if gradient is None else gradient.numpy().reshape(-1) for gradient in gradients]
+    return np.concatenate(parts).astype(np.float64)

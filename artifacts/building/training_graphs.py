@@ -1,0 +1,335 @@
+"""Create the ONNX graphs for onnxruntime's training build: forward pass, gradient and optimizer.
+
+fedbus uses this build only for Vision Transformers. The package ``step`` exports the graphs for onnxruntime packages
+without training API.
+"""
+
+from __future__ import annotations
+
+import os
+import tempfile
+import warnings
+from collections.abc import Set
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal
+
+import numpy as np
+import onnx
+import torch
+from numpy.typing import NDArray
+from onnx import TensorProto, helper, numpy_helper
+from onnxruntime import SessionOptions
+from onnxruntime.capi import _pybind_state as ort
+
+from fedbus.artifacts.building.trainable_model import TrainableModel, plain_name
+from fedbus.artifacts.engines import why_no_training_build
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.graph_names import ACTIVATIONS, LABELS, LOGITS, LOSS, PIXELS
+from fedbus.data.files import some_of
+
+# In this opset, LayerNorm becomes primitive nodes. onnxruntime's gradient builder aborts on the LayerNormalization
+# operator of opset 17.
+OPSET = 15
+# Largest size of all parameters, in bytes. A protobuf message has at most 2 GiB, of which 16 MiB are left for nodes.
+_PROTOBUF_LIMIT = 2**31 - 2**24
+# The newest ONNX IR version that onnxruntime 1.19.2 accepts.
+IR_VERSION = 10
+
+
+def export_forward(model: TrainableModel, example: torch.Tensor, *, source: str) -> Any:
+    """Return the forward pass as an ONNX model with a dynamic batch size.
+
+    Its input is called `source` and takes batches like `example`. Its output is LOGITS. Its initializers have the names
+    that `TrainableModel.plain_parameters` yields. Raises ExportError when the model is too large for one protobuf
+    message, the exporter drops a parameter, or two parameters get the same name.
+    """
+    # In eval mode, the exporter merges parameters of equal value, such as all zero biases. They would share a gradient.
+    model.train()
+    exported = _export(model, example, source, LOGITS, torch.onnx.TrainingMode.TRAINING)
+    model.eval()
+    _remove_dropout(exported.graph)
+    _remove_unused(exported.graph)
+    _rename(exported.graph, {tensor.name: _exported_name(tensor.name) for tensor in exported.graph.initializer})
+    expected = {name for name, _ in model.plain_parameters()}
+    missing = expected - {initializer.name for initializer in exported.graph.initializer}
+    if missing:
+        raise ExportError(f"the exporter dropped parameters: {some_of(sorted(missing))}")
+    return exported
+
+
+def export_prefix(prefix: torch.nn.Module, example: torch.Tensor) -> Any:
+    """Return the frozen backbone as an ONNX model from PIXELS to ACTIVATIONS, with a dynamic batch size.
+
+    Raises ExportError when it is too large for one protobuf message.
+    """
+    return _export(prefix.eval(), example, PIXELS, ACTIVATIONS, torch.onnx.TrainingMode.EVAL)
+
+
+def _export(
+    module: torch.nn.Module, example: torch.Tensor, source: str, target: str, training: torch.onnx.TrainingMode
+) -> Any:
+    size = sum(parameter.numel() for parameter in module.parameters()) * 4
+    if size > _PROTOBUF_LIMIT:
+        raise ExportError(
+            f"the model has {size / 1e9:.1f} GB of parameters; an ONNX file without external data holds at most 2 GB"
+        )
+    with warnings.catch_warnings(), tempfile.TemporaryDirectory() as folder:
+        path = Path(folder) / "forward.onnx"
+        warnings.simplefilter("ignore", DeprecationWarning)
+        warnings.simplefilter("ignore", torch.jit.TracerWarning)  # type: ignore[attr-defined]
+        torch.onnx.export(
+            module,
+            (example,),
+            path,
+            input_names=[source],
+            output_names=[target],
+            dynamic_axes={source: {0: "batch"}, target: {0: "batch"}},
+            opset_version=OPSET,
+            training=training,
+            do_constant_folding=training == torch.onnx.TrainingMode.EVAL,
+            dynamo=False,
+        )
+        exported = onnx.load(path)
+    exported.ir_version = min(exported.ir_version, IR_VERSION)
+    return exported
+
+
+def _exported_name(name: str) -> str:
+    return plain_name(name.removeprefix("wrapped."))
+
+
+def _remove_dropout(graph: Any) -> None:
+    """Remove the Dropout nodes. Their ratio is zero, because `TrainableModel` turns dropout off."""
+    sources = {node.output[0]: node.input[0] for node in graph.node if node.op_type == "Dropout"}
+    kept = [node for node in graph.node if node.op_type != "Dropout"]
+    for node in kept:
+        for position, name in enumerate(node.input):
+            while name in sources:
+                name = sources[name]
+            node.input[position] = name
+    del graph.node[:]
+    graph.node.extend(kept)
+
+
+def _remove_unused(graph: Any) -> None:
+    """Remove nodes and initializers that no output depends on."""
+    needed = {value.name for value in graph.output}
+    kept = []
+    # Nodes are in topological order, so a node comes after those that compute its inputs.
+    for node in reversed(graph.node):
+        if needed.intersection(node.output):
+            needed.update(node.input)
+            kept.append(node)
+    initializers = [tensor for tensor in graph.initializer if tensor.name in needed]
+    del graph.node[:], graph.initializer[:]
+    graph.node.extend(reversed(kept))
+    graph.initializer.extend(initializers)
+
+
+def _rename(graph: Any, names: dict[str, str]) -> None:
+    if len(set(names.values())) != len(names):
+        raise ExportError(
+            "two parameters of the model have the same name after the names of wrapper modules are removed"
+        )
+    for initializer in graph.initializer:
+        initializer.name = names[initializer.name]
+    for node in graph.node:
+        for position, name in enumerate(node.input):
+            node.input[position] = names.get(name, name)
+
+
+_ERROR_SEVERITY = 3
+
+
+@dataclass(frozen=True)
+class TrainingGraphs:
+    """The graphs for a training session and the initial parameters.
+
+    Both models compute the loss and the logits. The training model also accumulates the gradients. `trainable` contains
+    the initial values of the trainable parameters by name, in the order in which a training session stores them.
+    """
+
+    training_model: Any
+    eval_model: Any
+    trainable: dict[str, NDArray[np.float32]]
+    _parameters: tuple[list[Any], list[Any]]
+
+    def save_checkpoint(self, path: Path) -> None:
+        """Write all parameters, trainable and frozen, as onnxruntime's checkpoint."""
+        trainable, frozen = ([tensor.SerializeToString() for tensor in tensors] for tensors in self._parameters)
+        ort.save_checkpoint(trainable, frozen, os.fspath(path), False)
+
+
+def build_training_graphs(
+    forward: Any, *, trainable: Set[str], frozen: Set[str], label_smoothing: float
+) -> TrainingGraphs:
+    """Return the models that train the parameters `trainable` with the mean cross-entropy.
+
+    `forward` is the ONNX model that computes the logits [n, classes]; this function changes it. `frozen` contains the
+    names of its other parameters. Label smoothing e turns a one-hot target into (1 - e) onehot + e / classes (Szegedy
+    et al. 2016, arXiv 1512.00567).
+
+    Raises ExportError when onnxruntime's training build is not installed or cannot derive the gradient.
+    """
+    if (reason := why_no_training_build()) is not None:
+        raise ExportError(f"onnxruntime cannot derive gradients here: {reason}")
+    tensors = {tensor.name: tensor for tensor in forward.graph.initializer}
+    parameters = tuple([tensors[name] for name in tensors if name in names] for names in (trainable, frozen))
+    _add_loss(forward.graph, label_smoothing)
+    forward = onnx.shape_inference.infer_shapes(forward)
+    _parameters_to_inputs(forward.graph, trainable | frozen)
+    training_model = _training_model(forward, trainable)
+    for model in (training_model, forward):
+        model.ir_version = min(model.ir_version, IR_VERSION)
+    # The parameter buffer of a session has the order of the training model's inputs, here and in the browser.
+    order = [value.name for value in training_model.graph.input if value.name in trainable]
+    buffers = {name: numpy_helper.to_array(tensors[name]).astype(np.float32) for name in order}
+    return TrainingGraphs(training_model, forward, buffers, parameters)  # type: ignore[arg-type]
+
+
+def _add_loss(graph: Any, smoothing: float) -> None:
+    def node(operator: str, inputs: list[str], *outputs: str, **attributes: Any) -> None:
+        graph.node.append(helper.make_node(operator, inputs, outputs, name=outputs[0], **attributes))
+
+    graph.input.append(helper.make_tensor_value_info(LABELS, TensorProto.INT64, ["batch"]))
+    hard = "loss.hard" if smoothing else LOSS
+    node("SoftmaxCrossEntropyLoss", [LOGITS, LABELS], hard, "loss.log_prob", reduction="mean")
+    if smoothing:
+        for name, value in (("loss.hard_share", 1.0 - smoothing), ("loss.soft_share", -smoothing)):
+            graph.initializer.append(numpy_helper.from_array(np.array(value, np.float32), name))
+        node("LogSoftmax", [LOGITS], "loss.log_softmax", axis=-1)
+        node("ReduceMean", ["loss.log_softmax"], "loss.mean_log_softmax", keepdims=0)
+        node("Mul", [hard, "loss.hard_share"], "loss.hard_part")
+        node("Mul", ["loss.mean_log_softmax", "loss.soft_share"], "loss.soft_part")
+        node("Add", ["loss.hard_part", "loss.soft_part"], LOSS)
+    graph.output.insert(0, helper.make_tensor_value_info(LOSS, TensorProto.FLOAT, []))
+
+
+def _parameters_to_inputs(graph: Any, names: Set[str]) -> None:
+    """Turn parameters into graph inputs. The training API feeds them from the checkpoint."""
+    moved = [tensor for tensor in graph.initializer if tensor.name in names]
+    kept = [tensor for tensor in graph.initializer if tensor.name not in names]
+    graph.input.extend(helper.make_tensor_value_info(tensor.name, tensor.data_type, tensor.dims) for tensor in moved)
+    del graph.initializer[:]
+    graph.initializer.extend(kept)
+
+
+def _training_model(forward: Any, trainable: Set[str]) -> Any:
+    options = SessionOptions()
+    # At lower severities, onnxruntime logs every graph transformation to standard error.
+    options.log_severity_level = _ERROR_SEVERITY
+    try:
+        optimized = ort.get_optimized_model(forward.SerializeToString(), set(trainable), options)
+        builder = ort.GradientGraphBuilder(optimized, {LOSS}, set(trainable), LOSS, options)
+        builder.build()
+    except RuntimeError as error:
+        raise ExportError(f"onnxruntime cannot derive the gradient of this model: {error}") from error
+    model = onnx.load_model_from_string(builder.get_model())
+    _accumulate_gradients(model.graph, trainable)
+    return model
+
+
+def _accumulate_gradients(graph: Any, trainable: Set[str]) -> None:
+    """Replace the gradient outputs by accumulators, with the names that onnxruntime's training session expects."""
+    outputs = {value.name: value for value in graph.output}
+    results = [outputs[LOSS], outputs[LOGITS]]
+    for name in [value.name for value in graph.input if value.name in trainable]:
+        if f"{name}_grad" not in outputs:
+            raise ExportError(f"{name} has no gradient")
+        gradient = f"{name}_grad"
+        buffer, done = f"{gradient}.accumulation.buffer", f"{gradient}.accumulation.out"
+        graph.input.append(type(outputs[gradient])(name=buffer, type=outputs[gradient].type))
+        graph.node.append(
+            helper.make_node(
+                "InPlaceAccumulatorV2",
+                [buffer, gradient, "lazy_reset_grad"],
+                [done],
+                name=f"accumulate.{name}",
+                domain="com.microsoft",
+            )
+        )
+        results.append(helper.make_tensor_value_info(done, TensorProto.BOOL, [1]))
+    graph.input.append(helper.make_tensor_value_info("lazy_reset_grad", TensorProto.BOOL, [1]))
+    del graph.output[:]
+    graph.output.extend(results)
+
+
+LEARNING_RATE_INITIALIZER = "fedbus.learning_rate"
+_GAIN = "fedbus.learning_rate_gain"
+# The training API passes this learning rate to every optimizer model, and its JavaScript version cannot change it. The
+# graph divides it out.
+_PASSED_LEARNING_RATE = 1e-3
+# SGDOptimizerV2 does not load in the browser, so AdamWOptimizer has to compute plain SGD. With both betas 0 it computes
+# g / (|g| + epsilon). For an epsilon far above any gradient, this is g / epsilon, and a learning rate multiplied by
+# epsilon restores g. Its moments never influence the next step.
+_STATELESS_EPSILON = 1e8
+
+
+def build_optimizer(
+    kind: Literal["sgd", "adamw"],
+    *,
+    learning_rate: float,
+    weight_decay: float = 0.0,
+    clip_norm: float | None = None,
+    betas: tuple[float, float] = (0.9, 0.999),
+    epsilon: float = 1e-6,
+) -> bytes:
+    """Return an optimizer model for onnxruntime's training API, native and in the browser.
+
+    "sgd" computes p - lr * g, then applies weight decay. It has no state. "adamw" is the method of Loshchilov and
+    Hutter 2019 (arXiv 1711.05101) as AdamWOptimizer implements it. `clip_norm` limits the global L2 norm of the
+    gradient before the step. The learning rate is an initializer, so that engines can replace it.
+    """
+    stateless = kind == "sgd"
+    gain = (_STATELESS_EPSILON if stateless else 1.0) / _PASSED_LEARNING_RATE
+    gradients = "gradients"
+    nodes = [
+        helper.make_node("Mul", ["learning_rate", _GAIN], ["unit"], name="cancel_fed_learning_rate"),
+        helper.make_node("Mul", ["unit", LEARNING_RATE_INITIALIZER], ["rate"], name="apply_learning_rate"),
+    ]
+    values = []
+    if clip_norm is not None:
+        clip = helper.make_node(
+            "InplaceClipGradNorm", [gradients], ["clipped"], name="clip", domain="com.microsoft", max_norm=clip_norm
+        )
+        nodes.append(clip)
+        values.append(helper.make_tensor_sequence_value_info("clipped", TensorProto.FLOAT, None))
+        gradients = "clipped"
+    nodes.append(
+        helper.make_node(
+            "AdamWOptimizer",
+            ["rate", "step", "params", gradients, "first_order_moments", "second_order_moments"],
+            ["updated"],
+            name="update",
+            domain="com.microsoft",
+            alpha=0.0 if stateless else betas[0],
+            beta=0.0 if stateless else betas[1],
+            epsilon=_STATELESS_EPSILON if stateless else epsilon,
+            # The kernel multiplies the decay by the learning rate, which contains the factor epsilon for plain SGD.
+            weight_decay=weight_decay / _STATELESS_EPSILON if stateless else weight_decay,
+            correct_bias=0 if stateless else 1,
+            adam_mode=1,
+        )
+    )
+    sequences = ["params", "gradients", "first_order_moments", "second_order_moments"]
+    graph = helper.make_graph(
+        nodes,
+        "optimizer",
+        inputs=[
+            helper.make_tensor_value_info("learning_rate", TensorProto.FLOAT, [1]),
+            helper.make_tensor_value_info("step", TensorProto.INT64, [1]),
+            *(helper.make_tensor_sequence_value_info(name, TensorProto.FLOAT, None) for name in sequences),
+        ],
+        outputs=[helper.make_tensor_value_info("updated", TensorProto.BOOL, [1])],
+        initializer=[_scalar(_GAIN, gain), _scalar(LEARNING_RATE_INITIALIZER, learning_rate)],
+        value_info=values,
+    )
+    opsets = [helper.make_opsetid("", 15), helper.make_opsetid("com.microsoft", 1)]
+    model = helper.make_model(graph, producer_name="fedbus", opset_imports=opsets, ir_version=IR_VERSION)
+    content: bytes = model.SerializeToString(deterministic=True)
+    return content
+
+
+def _scalar(name: str, value: float) -> Any:
+    return numpy_helper.from_array(np.array([value], dtype="<f4"), name)

@@ -1,0 +1,366 @@
+"""Turn the training step of one user into a step for many users at once, as ``vmap`` does in JAX and torch.
+
+A value that belongs to a user gets a further first axis, that of the users. Each type of ONNX operator has a rule for
+this. The users share all other values, such as frozen weights, so that one matrix product serves all of them. Small
+models gain most: their steps consist of many operators that each take only microseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import onnx
+
+from fedbus.artifacts.engines.separate_parameters import part_names, separate_parameters
+from fedbus.artifacts.engines.static_graph import (
+    Array,
+    GraphBuilder,
+    Node,
+    NotBatchableError,
+    Shape,
+    StaticGraph,
+    with_batch_size,
+    without_unused,
+)
+from fedbus.artifacts.graph_names import FEATURES, LOSS, NEW_PARAMETERS, NEW_STATE, PARAMETERS, STATE, TARGETS
+
+OWN = (FEATURES, TARGETS, PARAMETERS, STATE)
+"""Inputs that differ between users. The others, such as the learning rate, are the same for all users of a round."""
+
+
+@dataclass(frozen=True)
+class Step:
+    """A training step for batches of one size.
+
+    Attributes:
+        model: the graph. Each of its inputs in `OWN` and its outputs has a first axis for the users, unless it was made
+            for one user.
+        sizes: the numbers of values in the trained tensors. The vectors `parameters`, `anchor` and `new_parameters` are
+            divided into parts with these sizes, see `part_names`. If there is only one size, they are not divided.
+    """
+
+    model: onnx.ModelProto
+    sizes: tuple[int, ...]
+
+
+def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> Step:
+    """Return a training step for batches of this size: for any number of users, or a faster one for one user.
+
+    Raises:
+        NotBatchableError: an operator cannot work for several users at once, or the shape of a value depends on more
+            than the batch size.
+    """
+    available = {output.name for output in step.graph.output}
+    outputs = [name for name in (LOSS, NEW_PARAMETERS, NEW_STATE) if name in available]
+    graph = with_batch_size(step, batch, outputs)
+    sizes = graph.shapes[PARAMETERS]
+    if separated := separate_parameters(graph):
+        graph, sizes = separated
+        outputs = [LOSS, *part_names(NEW_PARAMETERS, len(sizes))]
+        graph = without_unused(graph, outputs)
+    own = {name for name in graph.inputs if name.split(".")[0] in OWN} if many else set[str]()
+    return Step(batch_users(graph, own, outputs), sizes)
+
+
+def batch_users(graph: StaticGraph, own: Collection[str], outputs: Collection[str]) -> onnx.ModelProto:
+    """Return a graph for many users. Those of its inputs in `own` and all outputs get a first axis for the users.
+
+    Raises:
+        NotBatchableError: an operator cannot work for several users at once.
+    """
+    builder = GraphBuilder(graph.weights, graph.opset)
+    users = builder.add("Shape", [min(own)], {"start": 0, "end": 1}) if own else ""
+    values = {name: Value(name, graph.shapes[name], name in own) for name in graph.inputs}
+    values |= {name: Value(name, graph.shapes[name], False) for name in graph.weights}
+
+    def value_of(name: str) -> Value | None:
+        if name and name not in values:
+            constant = graph.constants[name]
+            values[name] = Value(builder.constant(constant), constant.shape, False, constant)
+        return values[name] if name else None
+
+    for node in graph.nodes:
+        inputs = tuple(map(value_of, node.inputs))
+        shapes = tuple(graph.shapes.get(name, ()) for name in node.outputs)
+        is_own = any(value is not None and value.own for value in inputs)
+        if is_own:
+            if node.kind not in RULES:
+                raise NotBatchableError(f"the operator {node.kind} cannot work for several users at once")
+            names = RULES[node.kind](Call(builder, node, inputs, shapes, users))
+        else:
+            names = list(
+                builder.add_all(
+                    node.kind, [value.name if value else "" for value in inputs], node.attributes, len(node.outputs)
+                )
+            )
+        for name, new, shape in zip(node.outputs, names, shapes, strict=False):
+            values[name] = Value(new, shape, is_own)
+    given = {name: (("users",) if name in own else ()) + graph.shapes[name] for name in graph.inputs}
+    return builder.model(given, {name: values[name].name for name in outputs})
+
+
+@dataclass(frozen=True)
+class Value:
+    """A value in the graph for many users.
+
+    Attributes:
+        name: its name in that graph.
+        shape: its shape for one user.
+        own: whether it has a first axis for the users. Otherwise, all users share it.
+        constant: the value itself if it is a small constant.
+    """
+
+    name: str
+    shape: Shape
+    own: bool
+    constant: Array | None = None
+
+
+@dataclass(frozen=True)
+class Call:
+    """An operator that depends on a value of a user.
+
+    Attributes:
+        builder: collects the nodes of the new graph.
+        node: the operator in the graph for one user.
+        inputs: its inputs. An input that is left out is None.
+        shapes: the shapes of its outputs for one user.
+        users: the name of a value int64 [1] that contains the number of users.
+    """
+
+    builder: GraphBuilder
+    node: Node
+    inputs: tuple[Value | None, ...]
+    shapes: tuple[Shape, ...]
+    users: str
+
+    @property
+    def given(self) -> list[Value]:
+        """The inputs without those that are left out."""
+        return [value for value in self.inputs if value is not None]
+
+    def attribute(self, name: str, default: Any = None) -> Any:
+        """Return an attribute of the operator."""
+        return self.node.attributes.get(name, default)
+
+    def constant(self, at: int) -> list[int] | None:
+        """Return the integers of a constant input, or None if the input is left out.
+
+        Raises:
+            NotBatchableError: the input is not a constant.
+        """
+        value = self.inputs[at] if at < len(self.inputs) else None
+        if value is None:
+            return None
+        if value.constant is None:
+            raise NotBatchableError(f"{self.node.kind} takes a computed shape or list of axes")
+        return [int(number) for number in value.constant.reshape(-1)]
+
+    def emit(self, inputs: Sequence[str], **changed: Any) -> list[str]:
+        """Add the same operator for all users, with some attributes changed."""
+        attributes = {**self.node.attributes, **changed}
+        return list(self.builder.add_all(self.node.kind, inputs, attributes, len(self.node.outputs)))
+
+    def own(self, value: Value) -> str:
+        """Return a value with the users' axis. Copy it for each user if all share it."""
+        if value.own:
+            return value.name
+        ones = self.builder.constant(np.ones(len(value.shape), np.int64))
+        extents = self.builder.add("Concat", [self.users, ones], {"axis": 0})
+        return self.builder.add("Expand", [value.name, extents])
+
+    def aligned(self, value: Value, rank: int) -> str:
+        """Return a value whose axes fit those of others with `rank` axes for one user, as broadcasting needs."""
+        if not value.own or len(value.shape) >= rank:
+            return value.name
+        return self.builder.reshape(value.name, (-1, *[1] * (rank - len(value.shape)), *value.shape))
+
+    def reshaped(self, name: str, shape: Sequence[int]) -> str:
+        """Return a value with the users' axis and another shape for one user."""
+        return self.builder.reshape(name, (-1, *shape))
+
+
+Rule = Callable[[Call], list[str]]
+
+
+def _unary(call: Call) -> list[str]:
+    return call.emit([value.name if value else "" for value in call.inputs])
+
+
+def _elementwise(call: Call) -> list[str]:
+    return call.emit([call.aligned(value, len(call.shapes[0])) for value in call.given])
+
+
+def _reshape(call: Call) -> list[str]:
+    return [call.reshaped(call.given[0].name, call.shapes[0])]
+
+
+def _transpose(call: Call) -> list[str]:
+    rank = len(call.given[0].shape)
+    order = call.attribute("perm", range(rank)[::-1])
+    return call.emit([call.given[0].name], perm=[0, *(axis + 1 for axis in order)])
+
+
+def _along_axis(default: int) -> Rule:
+    """Return the rule for operators with an attribute `axis` and one data input."""
+
+    def rule(call: Call) -> list[str]:
+        axis = call.attribute("axis", default) % len(call.given[0].shape)
+        return call.emit([call.given[0].name, *(value.name for value in call.given[1:])], axis=axis + 1)
+
+    return rule
+
+
+def _concat(call: Call) -> list[str]:
+    axis = call.attribute("axis") % len(call.shapes[0])
+    return call.emit([call.own(value) for value in call.given], axis=axis + 1)
+
+
+def _expand(call: Call) -> list[str]:
+    value, shape = call.given[0], call.shapes[0]
+    return [call.builder.add("Expand", [call.aligned(value, len(shape)), _integers(call, (1, *shape))])]
+
+
+def _slice(call: Call) -> list[str]:
+    rank, starts = len(call.given[0].shape), call.constant(1)
+    axes = call.constant(3) or list(range(len(starts or ())))
+    steps = call.constant(4) or [1] * len(axes)
+    places = [_integers(call, values) for values in (starts or (), call.constant(2) or ())]
+    shifted = _integers(call, [axis % rank + 1 for axis in axes])
+    return call.emit([call.given[0].name, *places, shifted, _integers(call, steps)])
+
+
+def _pad(call: Call) -> list[str]:
+    rank, pads = len(call.given[0].shape), call.constant(1) or []
+    axes = call.constant(3) or list(range(rank))
+    widths = [0] * (2 * rank + 2)
+    for at, axis in enumerate(axes):
+        widths[axis % rank + 1], widths[rank + 2 + axis % rank] = pads[at], pads[at + len(axes)]
+    fill = [call.inputs[2].name] if len(call.inputs) > 2 and call.inputs[2] else []
+    return call.emit([call.given[0].name, _integers(call, widths), *fill])
+
+
+def _reduce(call: Call) -> list[str]:
+    rank, axes = len(call.given[0].shape), call.constant(1)
+    if not axes:
+        if call.attribute("noop_with_empty_axes", 0):
+            return [call.given[0].name]
+        axes = list(range(rank))
+    return call.emit([call.given[0].name, _integers(call, sorted(axis % rank + 1 for axis in axes))])
+
+
+def _gather(call: Call) -> list[str]:
+    data, indices = call.given
+    axis = call.attribute("axis", 0) % len(data.shape)
+    if not indices.own:
+        return call.emit([data.name, indices.name], axis=axis + 1)
+    if axis:
+        raise NotBatchableError("Gather along a later axis takes indices that differ between users")
+    if not data.own:
+        return call.emit([data.name, indices.name])
+    places = call.reshaped(indices.name, (*indices.shape, 1))
+    return [call.builder.add("GatherND", [data.name, places], {"batch_dims": 1})]
+
+
+def _layer_norm(call: Call) -> list[str]:
+    data, scale, *bias = call.given
+    axis = call.attribute("axis", -1) % len(data.shape) - len(data.shape)
+    if data.own and not any(value.own for value in (scale, *bias)):
+        return call.emit([value.name for value in call.given], axis=axis)
+    # The operator has one scale for all rows, so the users' own scales are applied afterwards.
+    ones = call.builder.constant(np.ones(data.shape[axis:], np.float32))
+    result, *others = call.emit([call.own(data), ones], axis=axis)
+    result = call.builder.add("Mul", [result, call.aligned(scale, len(data.shape))])
+    for value in bias:
+        result = call.builder.add("Add", [result, call.aligned(value, len(data.shape))])
+    return [result, *others]
+
+
+def _matmul(call: Call) -> list[str]:
+    left, right = call.given
+    shapes = (
+        (1, *left.shape) if len(left.shape) == 1 else left.shape,
+        ((*right.shape, 1) if len(right.shape) == 1 else right.shape),
+    )
+    rank = max(map(len, shapes))
+    factors = [
+        call.reshaped(value.name, (*[1] * (rank - len(shape)), *shape)) if value.own and value.shape != shape
+        else call.aligned(value, rank)
+        for value, shape in zip((left, right), shapes, strict=True)
+    ]  # fmt: skip
+    product = call.builder.add("MatMul", factors)
+    return [call.reshaped(product, call.shapes[0]) if 1 in (len(left.shape), len(right.shape)) else product]
+
+
+def _gemm(call: Call) -> list[str]:
+    left, right, *added = call.given
+    same_for_all_rows = not added or len(added[0].shape) < 2 or added[0].shape[0] == 1
+    if not call.attribute("transA", 0) and same_for_all_rows and not any(value.own for value in (right, *added)):
+        # All users' rows are multiplied at once.
+        rows = call.builder.reshape(left.name, (-1, left.shape[-1]))
+        (product,) = call.emit([rows, *(value.name for value in call.given[1:])])
+        return [call.reshaped(product, call.shapes[0])]
+    factors = [
+        call.builder.add("Transpose", [value.name], {"perm": [0, 2, 1] if value.own else [1, 0]})
+        if call.attribute(name, 0)
+        else value.name
+        for value, name in ((left, "transA"), (right, "transB"))
+    ]
+    result = call.builder.add("MatMul", factors)
+    for value, name in ((None, "alpha"), *((value, "beta") for value in added)):
+        factor = np.array(call.attribute(name, 1.0), np.float32)
+        term = result if value is None else call.aligned(value, 2)
+        if factor != 1:
+            term = call.builder.add("Mul", [term, call.builder.constant(factor)])
+        result = term if value is None else call.builder.add("Add", [result, term])
+    return [result]
+
+
+def _of_images(call: Call) -> list[str]:
+    """Treat the images of all users as one batch."""
+    images, *shared = call.given
+    if any(value.own for value in shared):
+        # Copying the windows for a matrix product with each user's kernels takes longer than one user after the other.
+        raise NotBatchableError(f"{call.node.kind} takes weights that differ between users")
+    batch = call.builder.reshape(images.name, (-1, *images.shape[1:]))
+    results = call.emit([batch, *(value.name for value in shared)])
+    return [call.reshaped(name, shape) for name, shape in zip(results, call.shapes, strict=True)]
+
+
+def _integers(call: Call, values: Sequence[int]) -> str:
+    return call.builder.constant(np.array(values, np.int64))
+
+
+_UNARY = (
+    "Abs", "Cast", "Ceil", "Celu", "Clip", "Cos", "Elu", "Erf", "Exp", "Floor", "Gelu", "HardSigmoid", "HardSwish",
+    "Identity", "IsInf", "IsNaN", "LeakyRelu", "Log", "Neg", "Not", "Reciprocal", "Relu", "Round", "Selu", "Sigmoid",
+    "Sign", "Sin", "Softplus", "Softsign", "Sqrt", "Tanh", "ThresholdedRelu",
+)  # fmt: skip
+_ELEMENTWISE = (
+    "Add", "And", "Div", "Equal", "Greater", "GreaterOrEqual", "Less", "LessOrEqual", "Max", "Min", "Mod", "Mul", "Or",
+    "Pow", "Sub", "Sum", "Where", "Xor",
+)  # fmt: skip
+_REDUCE = ("L1", "L2", "Max", "Mean", "Min", "Prod", "Sum", "SumSquare")
+RULES: dict[str, Rule] = {
+    **dict.fromkeys(_UNARY, _unary),
+    **dict.fromkeys(_ELEMENTWISE, _elementwise),
+    **dict.fromkeys((f"Reduce{name}" for name in _REDUCE), _reduce),
+    **dict.fromkeys(("Flatten", "Reshape", "Squeeze", "Unsqueeze"), _reshape),
+    **dict.fromkeys(("ArgMax", "ArgMin"), _along_axis(0)),
+    **dict.fromkeys(("LogSoftmax", "Softmax"), _along_axis(-1)),
+    **dict.fromkeys(("AveragePool", "Conv", "ConvTranspose", "GlobalAveragePool", "MaxPool"), _of_images),
+    "Concat": _concat,
+    "Expand": _expand,
+    "Gather": _gather,
+    "Gemm": _gemm,
+    "LayerNormalization": _layer_norm,
+    "MatMul": _matmul,
+    "Pad": _pad,
+    "Slice": _slice,
+    "Split": _along_axis(0),
+    "Transpose": _transpose,
+}
+"""The rules by the type of the operator."""

@@ -1,0 +1,356 @@
+"""Train with the files for onnxruntime's training build, but on an onnxruntime package without training API.
+
+Artifacts of early fedbus versions have files only for the training build, which does not exist for Python 3.12 and
+newer. In their ``training_model.onnx``, only a few operators need that build. This module replaces them by standard
+operators, most of them as ONNX functions inside the model.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import onnx
+from google.protobuf.message import DecodeError
+from numpy.typing import NDArray
+from onnx import helper, parser
+
+from fedbus.artifacts.engines.sessions import OPEN_ERRORS, InferenceSession, ort
+from fedbus.artifacts.errors import EngineError
+from fedbus.artifacts.graph_names import LABELS, LOGITS
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.weights import read_checkpoint
+
+_Floats = NDArray[np.float32]
+# AdamW's constants in the artifacts' optimizer models (`fedbus.artifacts.building.training_graphs`).
+_BETAS, _EPSILON = (0.9, 0.999), 1e-6
+# Added to the gradient norm so that clipping a zero gradient does not divide by zero. onnxruntime's operator
+# InplaceClipGradNorm adds the same.
+_NORM_EPSILON = 1e-6
+
+
+class ConvertedEngine:
+    """Predict with and train one copy of the model. Not thread-safe.
+
+    The results are those of onnxruntime's training build, except for rounding.
+
+    `files` has the paths of the engine's files by their key in the manifest: `training_model` computes the gradients,
+    `eval_model` the logits, and `checkpoint` contains the parameters. If the model has a frozen backbone, this
+    is a separate file, `prefix_model`. The other three then contain only the layers after the backbone, and their keys
+    begin with `suffix_`.
+
+    Raises:
+        EngineError: onnxruntime cannot open a file, an array does not fit the model, or no task has begun.
+        ModelExportError: the checkpoint cannot be read.
+    """
+
+    def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
+        self._manifest = manifest
+        self._batch = manifest.memory.forward_batch
+        options = ort.SessionOptions()
+        options.intra_op_num_threads = threads
+        options.inter_op_num_threads = 1
+        part = "" if manifest.prefix is None else "suffix_"
+        try:
+            training = onnx.load(files[f"{part}training_model"])
+            gradients = with_standard_gradients(training)
+            self._step = InferenceSession(training.SerializeToString(), options)
+            self._predict = InferenceSession(str(files[f"{part}eval_model"]), options)
+            self._prefix = InferenceSession(str(files["prefix_model"]), options) if part else None
+            self._parameters = read_checkpoint(files[f"{part}checkpoint"])
+            self._gradients = [gradients[tensor.name] for tensor in manifest.trainable]
+        except KeyError as error:
+            raise EngineError(f"the artifacts lack {error}", hint="build them again") from error
+        except (*OPEN_ERRORS, DecodeError, OSError) as error:
+            raise EngineError(f"onnxruntime cannot open the artifacts: {error}") from error
+        self._source = self._predict.get_inputs()[0].name
+        self._shape = manifest.model.input_shape if manifest.prefix is None else manifest.prefix.shape
+        self._trained: _Floats | None = None
+        self._rate = 0.0
+        self._moments: list[_Floats] = []
+        self._steps = 0
+
+    def begin(self, base: _Floats, learning_rate: float | None) -> None:
+        """Start a task: set parameters float32 [trainable_count] and learning rate, and reset the optimizer.
+
+        A learning rate of None is for tasks that only predict.
+        """
+        expected = (self._manifest.trainable_count,)
+        if base.shape != expected or base.dtype != np.float32:
+            raise EngineError(f"parameters are {base.dtype} {base.shape}, expected float32 {expected}")
+        rate = float(np.float32(learning_rate or 0))
+        if learning_rate is not None and not 0 < rate < math.inf:
+            raise EngineError(f"the learning rate {learning_rate} is not a positive float32")
+        self._trained, self._rate, self._steps = base.copy(), rate, 0
+        self._moments = [np.zeros_like(base) for _ in _BETAS] if self._manifest.optimizer.kind == "adamw" else []
+        for tensor in self._manifest.trainable:
+            # Views of the buffer, which each step changes in place.
+            values = self._trained[tensor.offset : tensor.offset + tensor.count]
+            self._parameters[tensor.name] = values.reshape(tensor.shape)
+
+    def features(self, inputs: _Floats) -> _Floats:
+        """Return the activations of the frozen backbone for model inputs float32 [n, C, H, W].
+
+        Without a frozen backbone, return the inputs unchanged. `predict` and `train_step` take the result.
+        """
+        _check(inputs, self._manifest.model.input_shape)
+        if self._prefix is None:
+            return inputs
+        name = self._prefix.get_inputs()[0].name
+        return np.concatenate([self._prefix.run(None, {name: part})[0] for part in self._parts(inputs)])
+
+    def predict(self, features: _Floats) -> _Floats:
+        """Return logits float32 [n, classes] for results of `features`."""
+        # The graph needs labels as input, but computes no loss when only the logits are requested.
+        logits = [self._run(self._predict, [LOGITS], part, _any_labels(part))[0] for part in self._parts(features)]
+        return np.concatenate(logits)
+
+    def train_step(self, features: _Floats, labels: NDArray[np.int64]) -> float:
+        """Take one optimizer step on results of `features` with class indices int64 [n]; return the loss before it."""
+        classes = len(self._manifest.model.classes)
+        if labels.dtype != np.int64 or labels.shape != features.shape[:1]:
+            raise EngineError(f"labels are {labels.dtype} {labels.shape}, expected int64 ({len(features)},)")
+        if labels.size and not (labels.min() >= 0 and labels.max() < classes):
+            raise EngineError(f"labels must be between 0 and {classes - 1}")
+        outputs = [self._step.get_outputs()[0].name, *self._gradients]
+        loss, *gradients = self._run(self._step, outputs, np.ascontiguousarray(features), labels)
+        self._update(np.concatenate([gradient.reshape(-1) for gradient in gradients]))
+        return float(loss)
+
+    def parameters(self) -> _Floats:
+        """Return a copy of the trainable parameters, float32 [trainable_count]."""
+        return self._task_parameters().copy()
+
+    def _task_parameters(self) -> _Floats:
+        if self._trained is None:
+            raise EngineError("no task has begun")
+        return self._trained
+
+    def _run(self, session: Any, outputs: list[str], features: _Floats, labels: NDArray[np.int64]) -> list[Any]:
+        _check(features, self._shape)
+        self._task_parameters()
+        feeds = {self._source: features, LABELS: labels, **self._parameters}
+        results: list[Any] = session.run(outputs, {value.name: feeds[value.name] for value in session.get_inputs()})
+        return results
+
+    def _update(self, gradient: _Floats) -> None:
+        """Update the parameters with the same formulas as the artifacts' optimizer model."""
+        parameters, optimizer = self._task_parameters(), self._manifest.optimizer
+        if optimizer.clip_norm is not None:
+            gradient *= min(1.0, optimizer.clip_norm / (float(np.linalg.norm(gradient)) + _NORM_EPSILON))
+        if self._moments:
+            gradient = self._adam_direction(gradient)
+        parameters -= self._rate * gradient
+        if optimizer.weight_decay:
+            parameters *= 1 - self._rate * optimizer.weight_decay
+
+    def _adam_direction(self, gradient: _Floats) -> _Floats:
+        self._steps += 1
+        for moment, beta, value in zip(self._moments, _BETAS, (gradient, gradient * gradient), strict=True):
+            moment *= beta
+            moment += (1 - beta) * value
+        first, second = self._moments
+        corrections = [1 - beta**self._steps for beta in _BETAS]
+        # A Python float, unlike a NumPy float64, keeps the arrays in float32.
+        scale = math.sqrt(corrections[1]) / corrections[0]
+        direction: _Floats = (scale * first / (np.sqrt(second) + _EPSILON)).astype(np.float32, copy=False)
+        return direction
+
+    def _parts(self, values: _Floats) -> Iterator[_Floats]:
+        """Yield the values in batches, to limit the memory of a forward pass."""
+        for start in range(0, len(values), self._batch):
+            yield np.ascontiguousarray(values[start : start + self._batch])
+
+
+def _any_labels(features: _Floats) -> NDArray[np.int64]:
+    return np.zeros(len(features), np.int64)
+
+
+def _check(values: _Floats, shape: tuple[int, ...]) -> None:
+    if values.dtype != np.float32 or values.shape[1:] != shape or not len(values):
+        raise EngineError(f"a batch is {values.dtype} {values.shape}, expected float32 [n, …] with … as in {shape}")
+
+
+_TRAINING_DOMAIN, _DOMAIN = "com.microsoft", "fedbus.gradients"
+# The first ONNX IR version with functions.
+_FUNCTIONS_IR_VERSION = 8
+# Name endings of inputs that only the gradient accumulators of a training session need.
+_ACCUMULATOR_INPUTS = ("lazy_reset_grad", ".accumulation.buffer")
+_HEADER = f'<domain: "{_DOMAIN}", opset_import: ["": 15]>'
+_LAST_AXIS = "last = Constant <value = int64[1] {-1}> ()"
+# Functions that replace the training operators of the same names. Most compute the gradients of an operator's inputs
+# from the gradient `dy` of its result. Softmax and layer norm must run along the last axis, which `_standard` checks.
+_FUNCTIONS = (
+    # Gelu is x * cdf(x) with the normal distribution's cdf, so its derivative is cdf(x) + x * density(x).
+    """GeluGrad (dy, x) => (dx) {
+        one = Constant <value = float {1.0}> ()
+        half = Constant <value = float {0.5}> ()
+        root_of_half = Constant <value = float {0.7071067811865476}> ()
+        peak = Constant <value = float {0.3989422804014327}> ()
+        scaled = Mul (x, root_of_half)
+        erf = Erf (scaled)
+        erf_and_one = Add (erf, one)
+        cdf = Mul (half, erf_and_one)
+        square = Mul (scaled, scaled)
+        exponent = Neg (square)
+        bell = Exp (exponent)
+        density = Mul (bell, peak)
+        weighted = Mul (x, density)
+        slope = Add (cdf, weighted)
+        dx = Mul (dy, slope)
+    }""",
+    f"""SoftmaxGrad_13 (dy, y) => (dx) {{
+        {_LAST_AXIS}
+        product = Mul (dy, y)
+        sum = ReduceSum (product, last)
+        centred = Sub (dy, sum)
+        dx = Mul (y, centred)
+    }}""",
+    f"""LogSoftmaxGrad_13 (dy, y) => (dx) {{
+        {_LAST_AXIS}
+        sum = ReduceSum (dy, last)
+        softmax = Exp (y)
+        share = Mul (softmax, sum)
+        dx = Sub (dy, share)
+    }}""",
+    # The loss is the batch mean of -log p(label).
+    """SoftmaxCrossEntropyLossGrad (dy, log_probabilities, labels) => (dx) {
+        count = Shape <start = 0, end = 1> (log_probabilities)
+        classes = Shape <start = 1, end = 2> (log_probabilities)
+        off_and_on = Constant <value = float[2] {0.0, 1.0}> ()
+        target = OneHot <axis = -1> (labels, classes, off_and_on)
+        probabilities = Exp (log_probabilities)
+        difference = Sub (probabilities, target)
+        examples = CastLike (count, dy)
+        share = Div (dy, examples)
+        dx = Mul (difference, share)
+    }""",
+    f"""LayerNormalizationGrad (dy, x, scale, mean, inverse_deviation) => (dx, dscale, dbias) {{
+        {_LAST_AXIS}
+        first = Constant <value = int64[1] {{0}}> ()
+        centred = Sub (x, mean)
+        normal = Mul (centred, inverse_deviation)
+        scaled = Mul (dy, scale)
+        mean_scaled = ReduceMean <axes = [-1]> (scaled)
+        product = Mul (scaled, normal)
+        mean_product = ReduceMean <axes = [-1]> (product)
+        along = Mul (normal, mean_product)
+        without_mean = Sub (scaled, mean_scaled)
+        without_both = Sub (without_mean, along)
+        dx = Mul (without_both, inverse_deviation)
+        width = Shape (scale)
+        rows = Concat <axis = 0> (last, width)
+        dy_normal = Mul (dy, normal)
+        dy_normal_rows = Reshape (dy_normal, rows)
+        dscale = ReduceSum <keepdims = 0> (dy_normal_rows, first)
+        dy_rows = Reshape (dy, rows)
+        dbias = ReduceSum <keepdims = 0> (dy_rows, first)
+    }}""",
+    "Scale (x, factor) => (y) { divisor = CastLike (factor, x) y = Div (x, divisor) }",
+    # In these models, Gather reads one index. This index gets the gradient, and all others get zeros.
+    """GatherGrad <axis> (shape, index, dy) => (dx) {
+        axis = Constant <value_int: int = @axis> ()
+        one = Constant <value = int64[1] {1}> ()
+        axes = Reshape (axis, one)
+        slice = Unsqueeze (dy, axes)
+        zero = Constant <value = float {0.0}> ()
+        zeros = Expand (zero, shape)
+        slice_shape = Shape (slice)
+        places = Expand (index, slice_shape)
+        dx = ScatterElements <axis: int = @axis> (zeros, places, slice)
+    }""",
+    # The convolution splits images [n, C, h k, w k] into patches of k x k, so its weight gradient is one matrix
+    # product.
+    """ConvGrad (dy, x, kernel) => (dkernel, dbias) {
+        one = Constant <value = int64[1] {1}> ()
+        last = Constant <value = int64[1] {-1}> ()
+        places = Constant <value = int64[3] {0, 2, 3}> ()
+        examples_channels = Shape <start = 0, end = 2> (x)
+        height = Shape <start = 2, end = 3> (dy)
+        width = Shape <start = 3, end = 4> (dy)
+        patch_height = Shape <start = 2, end = 3> (kernel)
+        patch_width = Shape <start = 3, end = 4> (kernel)
+        cut = Concat <axis = 0> (examples_channels, height, patch_height, width, patch_width)
+        x_cut = Reshape (x, cut)
+        x_patches = Transpose <perm = [0, 2, 4, 1, 3, 5]> (x_cut)
+        patch = Shape <start = 3> (x_patches)
+        patch_size = ReduceProd <axes = [0]> (patch)
+        by_patch = Concat <axis = 0> (last, patch_size)
+        patches = Reshape (x_patches, by_patch)
+        filters = Shape <start = 0, end = 1> (kernel)
+        by_filter = Concat <axis = 0> (filters, last)
+        dy_by_filter = Transpose <perm = [1, 0, 2, 3]> (dy)
+        dy_rows = Reshape (dy_by_filter, by_filter)
+        product = MatMul (dy_rows, patches)
+        kernel_shape = Shape (kernel)
+        dkernel = Reshape (product, kernel_shape)
+        dbias = ReduceSum <keepdims = 0> (dy, places)
+    }""",
+)
+
+
+def with_standard_gradients(model: Any) -> dict[str, str]:
+    """Replace a model's training operators by standard ones. Return the names of the gradients by parameter.
+
+    The loss remains the first output. The gradients follow in the order of the returned names. Raises EngineError for
+    operators that it cannot replace, such as a softmax along another axis than the last. The artifacts of early
+    versions contain none of them.
+    """
+    functions = {function.name: function for function in map(parser.parse_function, (_HEADER + f for f in _FUNCTIONS))}
+    gradients: dict[str, str] = {}
+    nodes: list[Any] = []
+    for node in model.graph.node:
+        if node.domain == _TRAINING_DOMAIN and node.op_type == "InPlaceAccumulatorV2":
+            gradients[node.input[1].removesuffix("_grad")] = node.input[1]
+        else:
+            nodes += _standard(node, functions) if node.domain == _TRAINING_DOMAIN else [node]
+    graph = model.graph
+    inputs = [value for value in graph.input if not value.name.endswith(_ACCUMULATOR_INPUTS)]
+    outputs = [graph.output[0], *(helper.make_empty_tensor_value_info(name) for name in gradients.values())]
+    for field, values in ((graph.node, nodes), (graph.input, inputs), (graph.output, outputs)):
+        del field[:]
+        field.extend(values)
+    model.functions.extend(functions.values())
+    model.opset_import.append(helper.make_opsetid(_DOMAIN, 1))
+    model.ir_version = max(model.ir_version, _FUNCTIONS_IR_VERSION)
+    return gradients
+
+
+def _standard(node: Any, functions: dict[str, Any]) -> Iterator[Any]:
+    """Yield standard nodes that replace a training operator. Yield onnxruntime's inference operators unchanged."""
+    attributes = {attribute.name: helper.get_attribute_value(attribute) for attribute in node.attribute}
+    if node.op_type == "ConcatTraining":
+        yield from _concat(node, attributes["axis"])
+    elif node.op_type == "SplitTraining":
+        yield helper.make_node("Split", node.input, node.output, axis=attributes["axis"])
+    elif node.op_type in functions:
+        outputs = list(node.output)
+        if node.op_type == "ConvGrad":
+            _check_patches(attributes, outputs.pop(0))
+        elif node.op_type != "GatherGrad" and attributes.get("axis", -1) != -1:
+            raise EngineError(f"the training model has a {node.op_type} along axis {attributes['axis']}")
+        kept = {name: attributes[name] for name in functions[node.op_type].attribute}
+        yield helper.make_node(node.op_type, node.input, outputs, domain=_DOMAIN, **kept)
+    else:
+        yield node
+
+
+def _concat(node: Any, axis: int) -> Iterator[Any]:
+    """Yield nodes that replace ConcatTraining. Its second output, if used, is the length of each input."""
+    result, *lengths = node.output
+    yield helper.make_node("Concat", node.input, [result], axis=axis)
+    if lengths:
+        parts = [f"{lengths[0]}.{number}" for number in range(len(node.input))]
+        for source, part in zip(node.input, parts, strict=True):
+            yield helper.make_node("Shape", [source], [part], start=axis, end=axis + 1)
+        yield helper.make_node("Concat", parts, lengths, axis=0)
+
+
+def _check_patches(attributes: dict[str, Any], image_gradient: str) -> None:
+    """Raise EngineError unless a convolution splits images into patches and its input needs no gradient."""
+    plain = attributes["kernel_shape"] == attributes["strides"] and not any(attributes["pads"])
+    if image_gradient or not plain or attributes.get("group", 1) != 1:
+        raise EngineError("the training model has a convolution that does not split images into patches")

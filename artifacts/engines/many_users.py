@@ -1,0 +1,280 @@
+"""Train many users at once with one ONNX graph, for simulations. All users start from the same parameters."""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from copy import copy
+from math import prod
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+import onnx
+from numpy.typing import NDArray
+from onnx.external_data_helper import load_external_data_for_model
+
+from fedbus.artifacts.engines.batching import step_for
+from fedbus.artifacts.engines.separate_parameters import part_names
+from fedbus.artifacts.engines.sessions import OPEN_ERRORS, InferenceSession, ort
+from fedbus.artifacts.engines.static_graph import NotBatchableError
+from fedbus.artifacts.engines.step import StepEngine, beside_weights, soft_targets
+from fedbus.artifacts.errors import EngineError
+from fedbus.artifacts.graph_names import (
+    ANCHOR,
+    FEATURES,
+    LOSS,
+    NEW_PARAMETERS,
+    NEW_STATE,
+    PARAMETERS,
+    RATE,
+    STATE,
+    STEP,
+    TARGETS,
+)
+from fedbus.artifacts.manifest import ArtifactManifest
+
+log = logging.getLogger(__name__)
+
+_Floats = NDArray[np.float32]
+_BYTES = 1 << 25
+"""Memory for the activations and parameters of all users in one call. More does not fit into processors' caches."""
+_MOST_WEIGHTS = 1 << 25
+"""Most frozen weights that each session may copy: 128 MB as float32."""
+_ROUNDING = 1e-4
+"""Largest relative difference between two updates that can come from rounding."""
+_MOST_USERS = 64
+"""Most users in one call. More would hardly make a step of a tiny model faster."""
+
+
+class _Session(NamedTuple):
+    """An open training step for batches of one size, and the numbers of values in the trained tensors."""
+
+    run: InferenceSession
+    sizes: tuple[int, ...]
+
+
+class ManyUsersEngine:
+    """Predict with a model, and train a copy of it for each of several users. Not thread-safe.
+
+    Args:
+        files: the paths of the engine's files, as for `StepEngine`.
+
+    Raises:
+        EngineError: onnxruntime cannot open a file.
+    """
+
+    def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
+        self._manifest, self._files = manifest, files
+        self._options = ort.SessionOptions()
+        self._options.intra_op_num_threads, self._options.inter_op_num_threads = threads, 1
+        self._single = StepEngine(manifest, files, threads=threads)
+        self.features, self.predict = self._single.features, self._single.predict
+        self._model: onnx.ModelProto | None = None
+        self._sessions: dict[tuple[int, bool], _Session | None] = {}
+        """The open sessions by batch size, for many users and for one. None if the graph does not allow it."""
+        self._ignores_padding: bool | None = None
+        """Whether an example without a target changes nothing. None if no batch needed to know it yet."""
+        self._parameters: list[_Floats] = []
+        """The trained tensors of all users, each [users, values]."""
+        self._state: _Floats | None = None
+        self._steps = np.zeros(0, np.int64)
+
+    def twin(self) -> ManyUsersEngine:
+        """Return an engine for another thread. Both share the open model, but no parameters."""
+        other = copy(self)
+        other._single = copy(self._single)
+        other.features, other.predict = other._single.features, other._single.predict
+        return other
+
+    def most_users(self, batch: int) -> int:
+        """Return how many users can be trained at once, with batches of this size. At least 1.
+
+        It is 1 if the model is large, or if it has an operator that cannot work for several users at once.
+        """
+        vectors = 2 + self._single.spec.state
+        each = self._manifest.memory.step_per_image * batch + 4 * vectors * self._manifest.trainable_count
+        most = min(_MOST_USERS, _BYTES // each)
+        return most if most > 1 and self._session(batch, many=True) else 1
+
+    def begin(self, base: _Floats, learning_rate: float | None, users: int) -> None:
+        """Start tasks for a number of users, all with the same parameters float32 [trainable_count].
+
+        `predict` uses these parameters, also after training steps. A learning rate of None is for tasks that only
+        predict.
+        """
+        self._single.begin(base, learning_rate)
+        self._steps = np.zeros(users, np.int64)
+        self._parameters = [np.tile(base, (users, 1))]
+        state = self._single.task_feeds().get(STATE)
+        self._state = None if state is None else np.zeros((users, *state.shape), np.float32)
+
+    def train_step(
+        self, users: Sequence[int], features: Sequence[_Floats], labels: Sequence[NDArray[np.int64]]
+    ) -> _Floats:
+        """Take an optimizer step for some of the users, and return the losses before it, float32 [k].
+
+        Args:
+            users: the numbers of k different users, from 0.
+            features: a batch for each of them: results of `features`, [n, ...].
+            labels: the class indices of each batch, int64 [n, ...].
+
+        Raises:
+            EngineError: an array does not fit the model.
+        """
+        losses = np.zeros(len(users), np.float32)
+        alike: dict[tuple[int, int], list[int]] = defaultdict(list)
+        # In ascending order, so that consecutive users are recognised.
+        for place in sorted(range(len(users)), key=users.__getitem__):
+            size = self._session_size(features[place], labels[place])
+            alike[size, int(self._steps[users[place]])].append(place)
+        for (size, _), places in alike.items():
+            chosen = np.array([users[place] for place in places])
+            batches = np.stack([_padded(features[place], size) for place in places])
+            targets = self._targets(np.concatenate([labels[place] for place in places]))
+            if len(targets) < len(places) * size:
+                lengths = np.array([len(labels[place]) for place in places])
+                spread = np.zeros((len(places), size, *targets.shape[1:]), np.float32)
+                spread[np.arange(size) < lengths[:, None]] = targets
+                targets = spread
+            targets = targets.reshape(len(places), size, *targets.shape[-len(self._single.spec.outputs) :])
+            losses[places] = self._advance(chosen, batches, targets)
+            self._steps[chosen] += 1
+        return losses
+
+    def parameters(self) -> _Floats:
+        """Return the parameters of all users, float32 [users, trainable_count]."""
+        return np.concatenate(self._parameters, 1)
+
+    def set_parameters(self, parameters: _Floats) -> None:
+        """Replace the parameters of all users by a copy of these, float32 [users, trainable_count]."""
+        self._parameters = [parameters.copy()]
+
+    def _targets(self, labels: NDArray[np.int64]) -> _Floats:
+        return soft_targets(labels, self._single.spec.outputs, self._manifest.label_smoothing)
+
+    def _advance(self, users: NDArray[np.int64], features: _Floats, targets: _Floats) -> _Floats:
+        """Take a step for users with the same number of earlier steps. All arrays have a first axis for the users."""
+        many, everyone = len(self._steps) > 1, len(users) == len(self._steps)
+        session = self._session(features.shape[1], many=many)
+        if many and session is None:
+            raise EngineError(
+                "the model cannot train several users at once", hint="train as many as most_users returns"
+            )
+        if session is None:
+            return self._advance_alone(features[0], targets[0])
+        self._divide(session.sizes)
+        # Slices of consecutive users are not copied.
+        rows: Any = slice(users[0], users[-1] + 1) if users[-1] - users[0] == len(users) - 1 else users
+        rows = rows if many else 0
+        feeds = {FEATURES: features if many else features[0], TARGETS: targets if many else targets[0]}
+        names = [LOSS, *_names(NEW_PARAMETERS, session.sizes)]
+        feeds |= {
+            name: tensor[rows] for name, tensor in zip(_names(PARAMETERS, session.sizes), self._parameters, strict=True)
+        }
+        task = self._single.task_feeds()
+        feeds[RATE] = task[RATE]
+        if ANCHOR in task:
+            anchors = np.split(task[ANCHOR], np.cumsum(session.sizes)[:-1])
+            feeds |= dict(zip(_names(ANCHOR, session.sizes), anchors, strict=True))
+        if self._state is not None:
+            feeds |= {STATE: self._state[rows], STEP: np.array(self._steps[users[0]] + 1, np.float32)}
+            names.append(NEW_STATE)
+        losses, *results = session.run.run(names, feeds)
+        for at, new in enumerate(results[: len(session.sizes)]):
+            if everyone:
+                self._parameters[at] = new.reshape(len(users), -1)
+            else:
+                self._parameters[at][rows] = new.reshape(len(users), -1)
+        if self._state is not None:
+            self._state[rows] = results[-1]
+        return np.asarray(losses, np.float32).reshape(-1)
+
+    def _advance_alone(self, features: _Floats, targets: _Floats) -> _Floats:
+        """Take a step for the only user with the graph that serves batches of any size."""
+        self._divide((self._manifest.trainable_count,))
+        feeds = {**self._single.task_feeds(), PARAMETERS: self._parameters[0][0]}
+        if self._state is not None:
+            feeds |= {STATE: self._state[0], STEP: np.array(self._steps[0], np.float32)}
+        loss = self._single.advance(feeds, features, targets)
+        self._parameters = [feeds[PARAMETERS].reshape(1, -1)]
+        if self._state is not None:
+            self._state = feeds[STATE][None]
+        return np.array([loss], np.float32)
+
+    def _divide(self, sizes: Sequence[int]) -> None:
+        """Divide the parameters into tensors of these sizes, unless they are divided already."""
+        if len(self._parameters) != len(sizes):
+            parts = np.split(self.parameters(), np.cumsum(sizes)[:-1], axis=1)
+            self._parameters = [np.ascontiguousarray(part) for part in parts]
+
+    def _session_size(self, features: _Floats, labels: NDArray[np.int64]) -> int:
+        """Return the batch size of the session for a batch.
+
+        A model that ignores examples without a target can take a smaller last batch in the session of the others.
+        """
+        size = len(features)
+        # A copy, because a twin in another thread may open a session.
+        sessions = tuple(self._sessions)
+        larger = [opened for opened, many in sessions if many == (len(self._steps) > 1) and opened > size]
+        if not larger:
+            return size
+        if self._ignores_padding is None:
+            self._ignores_padding = self._find_padding_ignored(features, labels)
+        return min(larger) if self._ignores_padding else size
+
+    def _find_padding_ignored(self, features: _Floats, labels: NDArray[np.int64]) -> bool:
+        """Take a step with and without an example that has no target, and return whether the results are equal."""
+        targets, results = self._targets(labels), []
+        for padding in (0, 1):
+            feeds = self._single.task_feeds().copy()
+            size = len(features) + padding
+            loss = self._single.advance(feeds, _padded(features, size), _padded(targets, size, 0))
+            results.append((loss, feeds[PARAMETERS] - self._single.task_feeds()[PARAMETERS]))
+        (loss, change), (padded_loss, padded_change) = results
+        difference = np.linalg.norm(change - padded_change)
+        return bool(np.isclose(loss, padded_loss, 1e-5) and difference <= _ROUNDING * np.linalg.norm(change))
+
+    def _session(self, batch: int, *, many: bool) -> _Session | None:
+        """Return the session for batches of this size, or None if there is none."""
+        if (batch, many) not in self._sessions:
+            self._sessions[batch, many] = self._opened(batch, many=many)
+        return self._sessions[batch, many]
+
+    def _opened(self, batch: int, *, many: bool) -> _Session | None:
+        try:
+            if self._model is None:
+                self._model = self._read_model()
+            step = step_for(self._model, batch, many=many)
+            return _Session(InferenceSession(step.model.SerializeToString(), self._options), step.sizes)
+        except NotBatchableError:
+            return None
+        except OPEN_ERRORS as error:
+            # The artifacts' own graph is open already, and gives the same results.
+            log.warning("users are trained with the slower step, because onnxruntime rejects the faster one: %s", error)
+            return None
+
+    def _read_model(self) -> onnx.ModelProto:
+        """Return the training step with its weights.
+
+        Raises:
+            NotBatchableError: the weights are so large that each session should not have its own copy.
+        """
+        with beside_weights(self._files) as paths:
+            model: onnx.ModelProto = onnx.load(paths["step"], load_external_data=False)
+            if sum(prod(tensor.dims) for tensor in model.graph.initializer) > _MOST_WEIGHTS:
+                raise NotBatchableError("the model is too large")
+            load_external_data_for_model(model, str(Path(paths["step"]).parent))
+        return model
+
+
+def _names(vector: str, sizes: Sequence[int]) -> tuple[str, ...]:
+    """Return the names of a vector's parts in a session, or its own name if it is not divided."""
+    return part_names(vector, len(sizes)) if len(sizes) > 1 else (vector,)
+
+
+def _padded(rows: _Floats, size: int, factor: int = 1) -> _Floats:
+    """Return the rows, followed by copies of the first one multiplied by a factor, up to a number of rows."""
+    missing = size - len(rows)
+    return np.concatenate([rows, np.repeat(factor * rows[:1], missing, 0)]) if missing else rows

@@ -1,0 +1,168 @@
+"""Let a training step take and return each trained tensor by itself, instead of one vector with all of them.
+
+This saves several passes over all parameters, which can take as long as the arithmetic of a small model.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import accumulate
+from math import prod
+
+import numpy as np
+
+from fedbus.artifacts.engines.static_graph import Array, Node, Shape, StaticGraph
+from fedbus.artifacts.graph_names import ANCHOR, NEW_PARAMETERS, PARAMETERS
+
+
+@dataclass(frozen=True)
+class _Vector:
+    """A vector as long as that of the parameters: the concatenated parts, multiplied by the scalar `factor`."""
+
+    parts: tuple[str, ...]
+    factor: str | None = None
+
+
+class _NeedsVectorError(Exception):
+    """An operator needs the whole vector."""
+
+
+def part_names(name: str, count: int) -> tuple[str, ...]:
+    """Return the names of a vector's parts."""
+    return tuple(f"{name}.{at}" for at in range(count))
+
+
+def separate_parameters(graph: StaticGraph) -> tuple[StaticGraph, tuple[int, ...]] | None:
+    """Return the graph with an input and an output for each trained tensor, and the numbers of values in the tensors.
+
+    The inputs are vectors, and the outputs have any shape.
+    Return None if an operator needs the whole vector, as those of a stateful optimizer do.
+    """
+    count = graph.shapes[PARAMETERS]
+    gradients = [node for node in graph.nodes if node.kind == "Concat" and graph.shapes[node.outputs[0]] == count]
+    if not gradients:
+        return None
+    sizes = tuple(prod(graph.shapes[name]) for name in gradients[0].inputs)
+    try:
+        return _Separation(graph, sizes).result(), sizes
+    except _NeedsVectorError:
+        return None
+
+
+class _Separation:
+    """Rewrites one graph node by node."""
+
+    def __init__(self, graph: StaticGraph, sizes: Sequence[int]) -> None:
+        self._graph, self._sizes = graph, sizes
+        self._shapes: dict[str, Shape] = dict(graph.shapes)
+        self._constants: dict[str, Array] = dict(graph.constants)
+        self._makers: dict[str, Node] = {}
+        """The nodes of the new graph by their first output, in order."""
+        self._renamed: dict[str, str] = {}
+        self._inputs = [name for name in (PARAMETERS, ANCHOR) if name in graph.inputs]
+        self._vectors = {name: _Vector(part_names(name, len(sizes))) for name in self._inputs}
+        for vector in self._vectors.values():
+            self._shapes |= {name: (size,) for name, size in zip(vector.parts, sizes, strict=True)}
+
+    def result(self) -> StaticGraph:
+        """Return the new graph."""
+        for node in self._graph.nodes:
+            self._add(replace(node, inputs=tuple(self._renamed.get(name, name) for name in node.inputs)))
+        new = self._vectors[NEW_PARAMETERS]
+        for part, name in zip(self._values(new), part_names(NEW_PARAMETERS, len(self._sizes)), strict=True):
+            # A change of the shape would copy the tensor at the end of the graph.
+            maker = self._makers[part]
+            source = maker.inputs[0] if maker.kind == "Reshape" else part
+            self._emit("Identity", (source,), self._shapes[source], name)
+        given = [name for name in self._graph.inputs if name not in self._inputs]
+        parts = [part for name in self._inputs for part in self._vectors[name].parts]
+        return replace(
+            self._graph,
+            nodes=tuple(self._makers.values()),
+            inputs=(*given, *parts),
+            shapes=self._shapes,
+            constants=self._constants,
+        )
+
+    def _add(self, node: Node) -> None:
+        output = node.outputs[0]
+        vectors = [self._vectors[name] for name in node.inputs if name in self._vectors]
+        if node.kind == "Concat" and self._shapes[output] == (sum(self._sizes),):
+            self._vectors[output] = _Vector(node.inputs)
+        elif not vectors:
+            self._makers[output] = node
+        elif node.kind == "Slice":
+            self._renamed[output] = self._sliced(node)
+        elif node.kind == "ReduceSum" and prod(self._shapes[output]) == 1:
+            self._makers[output] = Node("Sum", tuple(self._sums(vectors[0])), node.outputs, {})
+        elif node.kind in ("Add", "Sub", "Mul") and len(vectors) == 2:
+            self._vectors[output] = _Vector(tuple(self._combined(node.kind, *vectors)))
+        elif node.kind == "Mul":
+            self._vectors[output] = self._scaled(node, vectors[0])
+        else:
+            raise _NeedsVectorError
+
+    def _sliced(self, node: Node) -> str:
+        """Return the part that a node cuts out of the parameters."""
+        start, end = (int(self._constants[name].reshape(-1)[0]) for name in node.inputs[1:3])
+        starts = [0, *accumulate(self._sizes)]
+        if node.inputs[0] not in self._inputs or start not in starts[:-1] or starts[starts.index(start) + 1] != end:
+            raise _NeedsVectorError
+        return self._vectors[node.inputs[0]].parts[starts.index(start)]
+
+    def _sums(self, vector: _Vector) -> list[str]:
+        return [self._emit("ReduceSum", (part,), (), attributes={"keepdims": 0}) for part in self._values(vector)]
+
+    def _scaled(self, node: Node, vector: _Vector) -> _Vector:
+        """Multiply a vector by a scalar later, together with its other factors."""
+        (scalar,) = (name for name in node.inputs if name not in self._vectors)
+        if prod(self._shapes[scalar]) != 1:
+            raise _NeedsVectorError
+        return replace(vector, factor=self._emit("Mul", (vector.factor, scalar), ()) if vector.factor else scalar)
+
+    def _combined(self, kind: str, left: _Vector, right: _Vector) -> list[str]:
+        """Return the parts of the sum, difference or product of two vectors."""
+        pairs = zip(self._values(left), right.parts, strict=True)
+        if right.factor is None or kind == "Mul":
+            pairs = zip(self._values(left), self._values(right), strict=True)
+            return [self._emit(kind, pair, self._shapes[pair[0]]) for pair in pairs]
+        factor = self._emit("Neg", (right.factor,), ()) if kind == "Sub" else right.factor
+        return [self._plus_scaled(*pair, factor) for pair in pairs]
+
+    def _plus_scaled(self, part: str, gradient: str, factor: str) -> str:
+        """Return `part` + `factor` * `gradient`. If the gradient is a matrix product, scale its smaller factor."""
+        shape, matrix = self._shapes[part], self._makers.get(gradient)
+        product = self._makers.get(matrix.inputs[0]) if matrix and matrix.kind == "Reshape" else None
+        if product is None or product.kind != "MatMul" or len(self._shapes[product.outputs[0]]) != 2:
+            return self._emit("Add", (part, self._emit("Mul", (gradient, factor), shape)), shape)
+        sides = list(product.inputs)
+        smaller = min((0, 1), key=lambda side: prod(self._shapes[sides[side]]))
+        sides[smaller] = self._emit("Mul", (sides[smaller], factor), self._shapes[sides[smaller]])
+        extents = self._shapes[product.outputs[0]]
+        change = self._emit("MatMul", tuple(sides), extents)
+        return self._reshape(self._emit("Add", (change, self._reshape(part, extents)), extents), shape)
+
+    def _values(self, vector: _Vector) -> tuple[str, ...]:
+        """Return the parts of a vector, multiplied by its factor."""
+        if vector.factor is None:
+            return vector.parts
+        return tuple(self._emit("Mul", (part, vector.factor), self._shapes[part]) for part in vector.parts)
+
+    def _reshape(self, name: str, shape: Shape) -> str:
+        extents = f"separate.{len(self._constants)}"
+        self._constants[extents] = np.array(shape, np.int64)
+        return self._emit("Reshape", (name, extents), shape)
+
+    def _emit(
+        self,
+        kind: str,
+        inputs: tuple[str, ...],
+        shape: Shape,
+        output: str | None = None,
+        attributes: dict[str, int] | None = None,
+    ) -> str:
+        output = output or f"separate.{kind}.{len(self._makers)}"
+        self._makers[output] = Node(kind, inputs, (output,), attributes or {})
+        self._shapes[output] = shape
+        return output

@@ -1,0 +1,280 @@
+"""Write and read model folders in Hugging Face's layout, as a full model or as a LoRA adapter."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from safetensors import SafetensorError
+from safetensors.numpy import load_file, save
+
+from fedbus.artifacts.errors import ModelExportError
+from fedbus.artifacts.manifest import POOLING, TOKENIZER, ArtifactManifest
+from fedbus.artifacts.model_input import RESIZING, input_of
+from fedbus.artifacts.model_specs import TextClassifierSpec
+from fedbus.artifacts.options import LORA_SCALE, parse_mode
+from fedbus.artifacts.weights import Weights, complete_weights, merge_lora, saved_names
+from fedbus.bus.process.files import write_atomically
+from fedbus.data.errors import PreparationError
+from fedbus.data.files import some_of
+from fedbus.data.image_format import Resizing
+from fedbus.data.image_processors import PLAIN, steps_of
+from fedbus.data.texts import TOKENIZER_NAME
+
+CONFIG, WEIGHTS, PROCESSOR, CARD = "config.json", "model.safetensors", "preprocessor_config.json", "README.md"
+ADAPTER_CONFIG, ADAPTER_WEIGHTS = "adapter_config.json", "adapter_model.safetensors"
+_OTHER_ARTIFACTS = "name the artifacts that this model was trained with: --artifacts FOLDER"
+_PEFT_PREFIX = "base_model.model."
+
+
+def find_config(manifest: ArtifactManifest, weights: Weights, folders: tuple[Path, ...]) -> dict[str, Any]:
+    """Return the Hugging Face configuration of the model that the artifacts were built from.
+
+    Args:
+        manifest: the manifest of the artifacts. Older ones contain only the path of the base model, not its
+            configuration.
+        weights: the model's parameters. Configurations in `folders` that do not fit them are ignored.
+        folders: folders to search: the base model's own, or the one that its path in the manifest is relative to.
+
+    Raises:
+        ModelExportError: neither the manifest nor a folder contains a configuration of this model.
+    """
+    recorded = manifest.base.get("config")
+    if isinstance(recorded, dict):
+        return dict(recorded)
+    source = str(manifest.base.get("source", ""))
+    for folder in folders:
+        for path in (folder / CONFIG, folder / source / CONFIG):
+            config = _read_json(path)
+            if _fits(config, manifest, weights):
+                return config
+    named = f" ({source})" if source else ""
+    raise ModelExportError(
+        f"the artifacts {manifest.name!r} do not contain the configuration of their base model{named}",
+        hint="name the folder of that model with --base, or export only other formats: --format onnx --format raw",
+    )
+
+
+def write_pretrained(
+    folder: Path, manifest: ArtifactManifest, weights: Weights, config: Mapping[str, Any]
+) -> list[Path]:
+    """Write the full model, with LoRA merged, in the layout of ``save_pretrained``. Return the paths.
+
+    Raises:
+        ManifestError: the model takes neither images nor texts to classify.
+        ModelExportError: the model cannot be written in this layout; see ``whole_tensors``.
+    """
+    classes = manifest.model.classes
+    full_config = {
+        **config,
+        "architectures": [manifest.model.architecture],
+        "id2label": {str(index): name for index, name in enumerate(classes)},
+        "label2id": {name: index for index, name in enumerate(classes)},
+    }
+    tensors = whole_tensors(manifest, weights)
+    written = [
+        _write(folder / CONFIG, _as_json(full_config)),
+        _write(folder / WEIGHTS, save(tensors, {"format": "pt"})),
+    ]
+    if isinstance(manifest.model, TextClassifierSpec) or "pretrained_cfg" in config:
+        # The image processor of a timm model reads `config.json`.
+        return written
+    return [*written, _write(folder / PROCESSOR, _as_json(_image_processor(manifest)))]
+
+
+def _image_processor(manifest: ArtifactManifest) -> dict[str, Any]:
+    """Return the settings of an image processor that prepares images as in the training.
+
+    They are those of the base model if they have this result. Early versions of fedbus ignored some of them.
+    """
+    expected, facts = input_of(manifest), manifest.images
+    recorded, config = manifest.base.get("processor"), manifest.base.get("config")
+    original = recorded if isinstance(recorded, dict) else {}
+    model_type = str(config.get("model_type", "")) if isinstance(config, dict) else ""
+    size = {"height": facts.height, "width": facts.width}
+    for settings in (original, {**original, "size": size, "crop_size": size}):
+        with suppress(PreparationError):
+            steps = steps_of(settings, model_type, channels=facts.channels)
+            prepared = steps.size, steps.resizing, steps.mean, steps.std
+            same = prepared == ((facts.height, facts.width), expected.resizing, facts.mean, facts.std)
+            if original and same and (RESIZING in manifest.base or not steps.swaps_channels):
+                # The processor can have another class than the settings name, and so other defaults.
+                explicit = {"image_processor_type": steps.processor, "resample": expected.resizing.resample}
+                return {**{key: settings[key] for key in settings if key != "feature_extractor_type"}, **explicit}
+    return {
+        "image_processor_type": PLAIN,
+        "do_resize": True,
+        **_size_settings(expected.resizing, size),
+        "do_rescale": True,
+        "rescale_factor": 1 / 255,
+        "do_normalize": True,
+        "image_mean": list(facts.mean),
+        "image_std": list(facts.std),
+    }
+
+
+def _size_settings(resizing: Resizing, size: Mapping[str, int]) -> dict[str, Any]:
+    """Return the settings of `PLAIN` that resize and crop an image to this height and width."""
+    settings: dict[str, Any] = {"size": size}
+    if resizing.resample != Resizing.resample:
+        settings["resample"] = resizing.resample
+    if resizing.shortest_edge is not None:
+        settings["size"] = {"shortest_edge": resizing.shortest_edge}
+    elif resizing.whole is not None:
+        settings["size"] = dict(zip(("height", "width"), resizing.whole, strict=True))
+    return settings if settings["size"] == size else {**settings, "do_center_crop": True, "crop_size": size}
+
+
+def write_tokenizer(folder: Path, files: Mapping[str, Path]) -> list[Path]:
+    """Write the tokenizer if the artifact files have one. Return its path."""
+    return [_write(folder / TOKENIZER_NAME, files[TOKENIZER].read_bytes())] if TOKENIZER in files else []
+
+
+def whole_tensors(manifest: ArtifactManifest, weights: Weights) -> Weights:
+    """Return the tensors of the full model, with LoRA merged.
+
+    They have the names that ``from_pretrained`` expects, or those of the torch module if ``is_own`` is true. Constants
+    that the build added, such as masks, are left out.
+
+    Raises:
+        ModelExportError: LoRA cannot be merged, or weights or names that ``from_pretrained`` needs are missing.
+    """
+    tensors = merge_lora(weights)
+    if is_own(manifest):
+        return tensors
+    names = saved_names(manifest, weights)
+    if missing := [saved_name for saved_name, name in names.items() if name not in tensors]:
+        raise ModelExportError(
+            f"from_pretrained would miss {some_of(missing)}", hint="export the ONNX model: --format onnx --format raw"
+        )
+    return {saved_name: tensors[name] for saved_name, name in names.items()}
+
+
+def is_own(manifest: ArtifactManifest) -> bool:
+    """Return whether the artifacts were built from a ``fedbus.Model``: a user-defined module or a language model."""
+    return "own" in manifest.base
+
+
+def write_state(folder: Path, manifest: ArtifactManifest, weights: Weights) -> list[Path]:
+    """Write the weights for ``load_state_dict`` of the torch module. Return the paths.
+
+    Raises:
+        ModelExportError: LoRA cannot be merged.
+    """
+    return [_write(folder / WEIGHTS, save(whole_tensors(manifest, weights), {"format": "pt"}))]
+
+
+def write_adapter(folder: Path, manifest: ArtifactManifest, weights: Weights) -> list[Path]:
+    """Write the trained tensors as a ``peft`` adapter for the base model. Return the paths.
+
+    Raises:
+        ModelExportError: the artifacts do not train with LoRA.
+    """
+    mode = parse_mode(manifest.mode)
+    if mode.kind != "lora":
+        raise ModelExportError(
+            f"the training mode {mode} produces no adapter", hint="export the full model: --format safetensors"
+        )
+    if POOLING in manifest.base:
+        raise ModelExportError(
+            "peft has no place for the head of this model, which takes the mean of all tokens",
+            hint="export the full model: --format safetensors",
+        )
+    names = [tensor.name for tensor in manifest.trainable]
+    adapted = {name.removesuffix(".lora_A.weight").rsplit(".", 1)[1] for name in names if "lora_A" in name}
+    config = {
+        "peft_type": "LORA",
+        "base_model_name_or_path": str(manifest.base.get("source", manifest.base.get("name", ""))),
+        "r": mode.size,
+        "lora_alpha": LORA_SCALE * mode.size,
+        "lora_dropout": 0.0,
+        "bias": "none",
+        "fan_in_fan_out": False,
+        "inference_mode": True,
+        "target_modules": sorted(adapted),
+        "modules_to_save": ["classifier"],
+    }
+    # The build puts text classifiers of transformers into another module, as its attribute `model`.
+    prefix = "model." if isinstance(manifest.model, TextClassifierSpec) and not is_own(manifest) else ""
+    tensors = {f"{_PEFT_PREFIX}{name.removeprefix(prefix)}": weights[name] for name in names}
+    return [
+        _write(folder / ADAPTER_CONFIG, _as_json(config)),
+        _write(folder / ADAPTER_WEIGHTS, save(tensors, {"format": "pt"})),
+    ]
+
+
+def write_card(folder: Path, manifest: ArtifactManifest, about: str) -> Path:
+    """Write the model card as README.md. Its front matter declares the licence to model hubs. Return the path."""
+    card = f"---\nlicense: {manifest.model.licence.lower()}\n---\n\n# {manifest.name}\n\n{about}\n"
+    return _write(folder / CARD, card.encode())
+
+
+def is_pretrained(path: Path) -> bool:
+    """Return whether a folder contains a full model or an adapter in Hugging Face's layout."""
+    return any((path / name).is_file() for name in (WEIGHTS, ADAPTER_WEIGHTS))
+
+
+def read_pretrained(path: Path, manifest: ArtifactManifest, base: Weights) -> Weights:
+    """Read the weights of a full model or an adapter, by the parameter names in ``base``.
+
+    ``base`` supplies the weights that the folder does not contain, such as the frozen ones of an adapter's base model.
+    If the folder contains a full model, the LoRA matrices are zero, because they are merged into its other weights.
+
+    Raises:
+        ModelExportError: the files cannot be read, or belong to another model.
+    """
+    adapter = not (path / WEIGHTS).is_file()
+    file = path / (ADAPTER_WEIGHTS if adapter else WEIGHTS)
+    # An adapter contains the LoRA tensors and the head. A full model contains everything except the LoRA tensors.
+    if adapter:
+        names = {_PEFT_PREFIX + name: name for name in base if ".lora_" in name or name.startswith("classifier.")}
+    else:
+        names = saved_names(manifest, base)
+    try:
+        tensors = load_file(file)
+        weights = {name: tensors[saved_name] for saved_name, name in names.items()}
+    except (OSError, SafetensorError) as error:
+        raise ModelExportError(f"{file} cannot be read: {error}") from None
+    except KeyError as error:
+        raise ModelExportError(f"{file} has no tensor {error}", hint=_OTHER_ARTIFACTS) from None
+    if wrong := [name for name, value in weights.items() if value.shape != base[name].shape]:
+        raise ModelExportError(
+            f"{file} belongs to another model: {wrong[0]} is {weights[wrong[0]].shape}, not {base[wrong[0]].shape}",
+            hint=_OTHER_ARTIFACTS,
+        )
+    weights = {name: value.astype(np.float32) for name, value in weights.items()}
+    return {**base, **weights} if adapter else complete_weights(weights, base)
+
+
+def _fits(config: Mapping[str, Any], manifest: ArtifactManifest, weights: Weights) -> bool:
+    layers = len({name.split(".")[2] for name in weights if name.startswith("vit.layers.")})
+    expected = {
+        "model_type": "vit",
+        "image_size": manifest.images.image_size,
+        "num_channels": manifest.images.channels,
+        "hidden_size": len(weights["vit.layernorm.weight"]),
+        "num_hidden_layers": layers,
+    }
+    return all(config.get(name) == value for name, value in expected.items())
+
+
+def _as_json(content: Mapping[str, Any]) -> bytes:
+    return (json.dumps(content, indent=2, ensure_ascii=False) + "\n").encode()
+
+
+def _write(path: Path, content: bytes) -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    write_atomically(path, content)
+    return path
+
+
+def _read_json(path: Path) -> dict[str, Any]:
+    try:
+        content = json.loads(path.read_bytes())
+    except (OSError, ValueError):
+        return {}
+    return content if isinstance(content, dict) else {}

@@ -1,0 +1,144 @@
+"""Combine the artifacts' graphs and weights into one ONNX model, from raw inputs to logits or to a quantity."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import onnx
+from onnx import TensorProto, compose, helper, numpy_helper
+
+from fedbus.artifacts import graph_names as names
+from fedbus.artifacts.errors import ModelExportError
+from fedbus.artifacts.graph_names import LOGITS, QUANTITY
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
+from fedbus.artifacts.normalisation import standardised_levels
+from fedbus.artifacts.weights import Weights
+from fedbus.data.files import some_of
+from fedbus.data.standardisation import Scaling
+
+
+def whole_eval_model(manifest: ArtifactManifest, files: Mapping[str, Path], weights: Weights, source: str) -> Any:
+    """Return the artifacts' `eval_model` with its weights, from the input `source` to logits.
+
+    In the artifacts, this graph computes logits and loss for onnxruntime's training build. The loss is removed. Raises
+    ModelExportError when a weight is missing.
+    """
+    whole = onnx.load(files["eval_model"])
+    whole.graph.initializer.extend(numpy_helper.from_array(value, name) for name, value in weights.items())
+    inputs = {value.name for value in whole.graph.input} - weights.keys()
+    # This removes the nodes of the loss. Parameters, which were graph inputs, are initializers now.
+    model = onnx.utils.Extractor(whole).extract_model([source], [LOGITS])
+    if missing := sorted(inputs - {source, *manifest.inputs}):
+        raise ModelExportError(f"the graph needs weights that are missing: {some_of(missing)}")
+    model.ir_version = whole.ir_version
+    return model
+
+
+def whole_predict_model(manifest: ArtifactManifest, files: Mapping[str, Path], weights: Weights, source: str) -> Any:
+    """Return the graph `predict` with its weights, from the input `source` to logits.
+
+    This is for artifacts without an eval model. Their graph `predict` contains only the trained part of the model, so
+    the frozen backbone, if there is one, is put in front of it. If the backbone is stored as float16 or int8, its
+    float32 version `exact_prefix` is used.
+    """
+    model = _with_weights(files["predict"], weights)
+    parameters = np.concatenate([weights[tensor.name].reshape(-1) for tensor in manifest.trainable])
+    model.graph.initializer.append(numpy_helper.from_array(parameters, names.PARAMETERS))
+    inputs = [value for value in model.graph.input if value.name != names.PARAMETERS]
+    del model.graph.input[:]
+    model.graph.input.extend(inputs)
+    if prefix := files.get("exact_prefix", files.get("prefix")):
+        model = compose.merge_models(
+            _with_weights(prefix, weights), model, [(names.FEATURES, names.FEATURES)], prefix1="frozen."
+        )
+    _rename(model.graph, {model.graph.input[0].name: source, model.graph.output[0].name: LOGITS})
+    return model
+
+
+def add_standardisation(model: Any, source: str, scaling: Scaling) -> None:
+    """Insert (source - mean) / deviation before the model, computed in float64 as for the training data."""
+    graph, make_node, standardised = model.graph, onnx.helper.make_node, "scaling.out"
+    for node in graph.node:
+        node.input[:] = [standardised if name == source else name for name in node.input]
+    scaling_nodes = [
+        make_node("Cast", [source], ["scaling.raw"], to=onnx.TensorProto.DOUBLE),
+        make_node("Sub", ["scaling.raw", "scaling.mean"], ["scaling.centred"]),
+        make_node("Div", ["scaling.centred", "scaling.deviation"], ["scaling.exact"]),
+        make_node("Cast", ["scaling.exact"], [standardised], to=onnx.TensorProto.FLOAT),
+    ]
+    for position, node in enumerate(scaling_nodes):
+        graph.node.insert(position, node)
+    graph.initializer.extend(
+        numpy_helper.from_array(np.array(values, np.float64), name)
+        for name, values in (("scaling.mean", scaling.mean), ("scaling.deviation", scaling.deviation))
+    )
+
+
+def _with_weights(path: Path, weights: Weights) -> Any:
+    """Load a model and replace its initializers by the weights of the same names."""
+    model = onnx.load(path, load_external_data=False)
+    for tensor in model.graph.initializer:
+        if tensor.name in weights:
+            tensor.CopyFrom(numpy_helper.from_array(weights[tensor.name], tensor.name))
+    return model
+
+
+def _rename(graph: Any, changes: Mapping[str, str]) -> None:
+    for value in (*graph.input, *graph.output):
+        value.name = changes.get(value.name, value.name)
+    for node in graph.node:
+        for values in (node.input, node.output):
+            values[:] = [changes.get(name, name) for name in values]
+
+
+def return_quantity(model: Any, spec: ModelFacts) -> None:
+    """Replace the only output of an ONNX model, float32 [n, levels], by QUANTITY. Do not change a classifier."""
+    if not isinstance(spec, VectorSpec) or spec.quantity is None:
+        return
+    levels = standardised_levels(spec.classes, spec.quantity).astype(np.float64)
+    low, high = levels[0], levels[-1]
+    graph, steps = model.graph, _Steps(helper.make_node)
+    outputs = graph.output[0].name
+    # The same computation as `standardised_estimates` in `fedbus.artifacts.normalisation`.
+    from_low, from_high = (
+        steps.add(
+            "Sqrt", steps.add("Neg", steps.add("Cast", steps.add("Gather", outputs, at, axis=1), to=TensorProto.DOUBLE))
+        )
+        for at in ("quantity.first", "quantity.last")
+    )
+    is_below = steps.add("Greater", from_high, steps.add("Max", from_low, "quantity.range"))
+    standardised = steps.add("Add", steps.add("Where", is_below, steps.add("Neg", from_low), from_low), "quantity.low")
+    scaled = steps.add("Mul", standardised, "quantity.deviation")
+    steps.add("Cast", steps.add("Add", scaled, "quantity.mean"), to=TensorProto.FLOAT, result=QUANTITY)
+    constants = {
+        "first": np.array(0, np.int64),
+        "last": np.array(len(levels) - 1, np.int64),
+        "range": high - low,
+        "low": low,
+        "deviation": np.float64(spec.quantity.deviation),
+        "mean": np.float64(spec.quantity.mean),
+    }
+    graph.initializer.extend(
+        numpy_helper.from_array(np.asarray(v), f"quantity.{name}") for name, v in constants.items()
+    )
+    graph.node.extend(steps.nodes)
+    del graph.output[:]
+    graph.output.append(helper.make_tensor_value_info(QUANTITY, TensorProto.FLOAT, ["n"]))
+
+
+class _Steps:
+    """Nodes of a graph, each with one result."""
+
+    def __init__(self, make_node: Any) -> None:
+        self.nodes: list[Any] = []
+        self._make_node = make_node
+
+    def add(self, operator: str, *inputs: str, result: str = "", **attributes: int) -> str:
+        """Append a node and return the name of its result."""
+        name = result or f"quantity.step_{len(self.nodes)}"
+        self.nodes.append(self._make_node(operator, list(inputs), [name], **attributes))
+        return name

@@ -1,0 +1,37 @@
+"""Names of the inputs and outputs of the ONNX graphs in artifacts and in exported models.
+
+``browser_client/src/training/step_engine.ts`` uses the same names for the backbone, the prediction and the step.
+"""
+
+from __future__ import annotations
+
+INPUTS = "inputs"
+"""Input of the frozen backbone: the model's inputs, float32 [n, ...]."""
+FEATURES = "features"
+"""Input of the trained part, float32 [n, ...]: the backbone's activations, or else the model's inputs."""
+TARGETS = "targets"
+"""Target probabilities, float32 in the shape of the outputs. A row's sum is its weight in the mean cross-entropy."""
+PARAMETERS = "parameters"
+"""The trained parameters in one buffer, float32 [trainable_count]."""
+STATE = "state"
+"""State of the optimizer, float32 [rows, trainable_count]. It is zero before the first step."""
+ANCHOR = "anchor"
+"""The parameters at the beginning of the task, for the proximal term."""
+RATE = "learning_rate"
+STEP = "step"
+"""Number of the step since the optimizer was reset, as float32. The first step is 1."""
+LOSS = "loss"
+OUTPUTS = "outputs"
+NEW_PARAMETERS = "new_parameters"
+NEW_STATE = "new_state"
+
+
+PIXELS = "pixel_values"
+"""Input of an image model for onnxruntime's training build, and of an exported one: float32 [n, C, H, W]."""
+ACTIVATIONS = "activations"
+"""Output of the frozen backbone for onnxruntime's training build."""
+LABELS = "labels"
+"""Class indices for onnxruntime's training build, int64 [n]."""
+LOGITS = "logits"
+QUANTITY = "quantity"
+"""Output of an exported model that estimates a quantity, in its own unit: float32 [n]."""

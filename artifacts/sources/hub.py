@@ -1,0 +1,190 @@
+"""Read the files of a Hugging Face model from a folder or the hub, and turn load errors into an ExportError.
+
+A check that the model exists comes first, because transformers retries an unreachable hub for about half a minute.
+"""
+
+from __future__ import annotations
+
+import fnmatch
+import json
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from importlib.metadata import version
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from huggingface_hub import HfApi, hf_hub_download
+from huggingface_hub.errors import HFValidationError, RepositoryNotFoundError
+from tqdm.std import tqdm
+from transformers.utils import cached_file
+from transformers.utils.logging import get_verbosity, set_verbosity, set_verbosity_error
+
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.progress import Progress, Stage, repeating
+from fedbus.data.encodings import read_text
+from fedbus.data.texts import TOKENIZER_NAME
+from fedbus.data.vocabulary_files import VOCABULARIES, converted_tokenizer
+
+CHECKPOINT = re.compile(r"checkpoint-(\d+)")
+"""Name of a folder that a Trainer of transformers writes, with the number of its step."""
+
+
+_CARD_LICENCE = re.compile(r"\A---\s*\n(?:.*\n)*?license:\s*(\S+)", re.MULTILINE)
+
+
+_HINT = "check the spelling; name a folder written by save_pretrained, or a model on a hub that this machine can reach"
+_TIMM = "timm"
+# Seconds to wait for the hub's answer.
+_TIMEOUT_S = 10
+
+
+_WEIGHTS = {"model*.safetensors": "model.safetensors", "pytorch_model*.bin": "pytorch_model.bin"}
+"""Patterns for files with weights, and the usual name. transformers prefers the first."""
+
+_ENDS = ("", ".index.json")
+"""Large models have several files with weights, and an index of them."""
+
+
+def check_exists(source: str) -> None:
+    """Raise ExportError if `source` is neither a folder nor a downloaded model, and the hub does not answer for it."""
+    if not Path(source).is_dir() and not _is_cached(source, "config.json"):
+        _ask_hub(source)
+
+
+@contextmanager
+def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
+    """Turn any exception of the model libraries inside this block into an ExportError of one line.
+
+    With a `stage`, download the weights of a model on the hub first, and report the progress to it.
+
+    Raises ExportError before the block runs when `source` is neither a folder nor a downloaded model, and
+    the hub does not have it or cannot be reached.
+    """
+    check_exists(source)
+    weights = [f"{name}{end}" for name in _WEIGHTS.values() for end in _ENDS]
+    if stage and not Path(source).is_dir() and not any(_is_cached(source, name) for name in weights):
+        with repeating(stage) as progress:
+            _download_weights(source, progress)
+    if stage:
+        stage(f"loading {source}")
+    verbosity = get_verbosity()
+    # transformers reports a missing head as a warning. `load_base` checks what is missing.
+    set_verbosity_error()
+    try:
+        yield
+    except ExportError:
+        raise
+    except ImportError as error:
+        # transformers wraps the models of this library, but does not install it.
+        if find_spec(_TIMM) is not None or _TIMM not in str(error):
+            raise ExportError(f"cannot load {source!r}: {_one_line(error)}", hint=_HINT) from error
+        # timm needs torchvision, whose newest version would replace the installed torch.
+        hint = f"pip install {_TIMM} torch=={version('torch')}"
+        raise ExportError(f"{source!r} needs the package {_TIMM}", hint=hint) from None
+    except Exception as error:
+        # The libraries raise many unrelated exception types for damaged weights and configurations.
+        raise ExportError(f"cannot load {source!r}: {_one_line(error)}", hint=_HINT) from error
+    finally:
+        set_verbosity(verbosity)
+
+
+def _one_line(error: Exception) -> str:
+    return " ".join(str(error).split())
+
+
+def _is_cached(source: str, name: str) -> bool:
+    try:
+        return cached_file(source, name, local_files_only=True) is not None
+    except OSError:
+        return False
+
+
+def _ask_hub(source: str) -> None:
+    try:
+        HfApi().model_info(source, timeout=_TIMEOUT_S)
+    except (HFValidationError, RepositoryNotFoundError):
+        why = "the Hugging Face hub has no model of this name"
+    except Exception:
+        # Network failures have many exception types without a common base class.
+        why = "the Hugging Face hub could not be reached to look for a model of this name"
+    else:
+        return
+    raise ExportError(f"the folder {source!r} does not exist, and {why}", hint=_HINT)
+
+
+def _download_weights(source: str, progress: Progress) -> None:
+    """Download the files that transformers will load, and report the number of megabytes.
+
+    If that fails, transformers tries again, and reports the cause.
+    """
+
+    class Bar(tqdm):  # type: ignore[misc]
+        """Counts bytes, and prints nothing itself."""
+
+        def __init__(self, *args: Any, **options: Any) -> None:
+            options.pop("name", None)
+            self.done = options.get("initial") or 0
+            super().__init__(*args, **{**options, "disable": True})
+
+        def update(self, n: float | None = 1) -> None:
+            self.done += n or 0
+            progress.detail = f"{self.done / 1e6:.0f} of {(self.total or 0) / 1e6:.0f} MB"
+
+    with suppress(Exception):
+        files = [file.rfilename for file in HfApi().model_info(source, timeout=_TIMEOUT_S).siblings or ()]
+        for name in next(filter(None, (fnmatch.filter(files, pattern) for pattern in _WEIGHTS)), []):
+            progress(f"downloading {name} of {source}")
+            hf_hub_download(source, name, tqdm_class=Bar)
+
+
+def json_file(source: str, name: str) -> dict[str, Any]:
+    """Return the object in a model's JSON file, or {} without the file. Raises ExportError for other content."""
+    path = optional_file(source, name)
+    if path is None:
+        return {}
+    try:
+        content = json.loads(read_text(path))
+    except (ValueError, RecursionError) as error:
+        raise ExportError(f"{name} of {source!r} is not JSON: {error}") from error
+    if not isinstance(content, dict):
+        raise ExportError(f"{name} of {source!r} is not a JSON object")
+    return content
+
+
+def optional_file(source: str, name: str) -> Path | None:
+    """Return the path of a file in a local model folder, or of a downloaded file of a model on the hub.
+
+    For a checkpoint of a Trainer, the file may also be in the folder above. Return None when the file does not exist or
+    cannot be downloaded.
+    """
+    folder = Path(source).resolve()
+    if CHECKPOINT.fullmatch(folder.name) and not (folder / name).exists() and (folder.parent / name).is_file():
+        return folder.parent / name
+    path = cached_file(
+        source,
+        name,
+        _raise_exceptions_for_gated_repo=False,
+        _raise_exceptions_for_missing_entries=False,
+        _raise_exceptions_for_connection_errors=False,
+    )
+    return Path(path) if path else None
+
+
+def tokenizer_file(source: str) -> Path | None:
+    """Return the `tokenizer.json` of a model, converted from its vocabulary if necessary, or None if it has neither."""
+    if file := optional_file(source, TOKENIZER_NAME):
+        return file
+    for name in VOCABULARIES:
+        if file := optional_file(source, name):
+            with loading(source):
+                return converted_tokenizer(str(file.parent) if Path(source).is_dir() else source)
+    return None
+
+
+def card_licence(source: str) -> str:
+    """Return the licence in the front matter of a model card, or "unknown"."""
+    card = optional_file(source, "README.md")
+    match = _CARD_LICENCE.search(read_text(card)) if card else None
+    return match.group(1) if match else "unknown"

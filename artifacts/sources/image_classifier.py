@@ -1,0 +1,278 @@
+"""Load a Hugging Face image classifier to build artifacts from, with the pixel statistics that it was trained on."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import torch
+from transformers import AutoConfig, AutoModelForImageClassification, PreTrainedModel
+from transformers.core_model_loading import revert_weight_conversion
+from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING
+from transformers.utils.logging import disable_progress_bar
+
+from fedbus.artifacts.building.trainable_model import head_parameters
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.manifest import DEFAULT_KIND
+from fedbus.artifacts.model_input import RESIZING, SIZE_HINT, describe_resizing, image_steps
+from fedbus.artifacts.model_specs import ImageSpec
+from fedbus.artifacts.progress import Stage
+from fedbus.artifacts.sources.hub import card_licence, json_file, loading
+from fedbus.data.class_names import bounded, make_unique
+from fedbus.data.errors import PreparationError
+from fedbus.data.files import some_of
+from fedbus.data.image_format import Resizing
+from fedbus.data.image_processors import FILE_NAME
+from fedbus.data.image_sides import as_size, sides
+
+_CLASS_NAMES = ("id2label", "label2id", "label_names")
+"""Entries of a configuration with the class names. Models of timm have a list."""
+_LINEAR = (torch.nn.Linear, torch.nn.Conv2d)
+
+
+@dataclass(frozen=True)
+class BaseModel:
+    """An image classifier to build artifacts from. Its pixel values are (uint8/255 - mean) / std for each channel.
+
+    `loss` is None, because these models are trained with the mean cross-entropy.
+
+    Attributes:
+        origin: records in the manifest where the model is from: its source, revision and image processor settings.
+        size: height and width of the images. By default, they are those of the model's configuration.
+        resizing: how images get this size.
+        swaps_channels: the weights are for images in the order blue, green, red. `model` takes red, green, blue, and
+            swaps them itself.
+    """
+
+    model: PreTrainedModel
+    name: str
+    mean: tuple[float, ...]
+    std: tuple[float, ...]
+    licence: str = "unknown"
+    origin: Mapping[str, Any] = field(default_factory=dict)
+    size: tuple[int, int] | None = None
+    resizing: Resizing = field(default_factory=Resizing)
+    swaps_channels: bool = False
+    kind = DEFAULT_KIND
+    loss = None
+    tokenizer = None
+
+    @property
+    def module(self) -> torch.nn.Module:
+        """The model as a plain torch module."""
+        module: torch.nn.Module = self.model
+        return module
+
+    @property
+    def about(self) -> dict[str, Any]:
+        """The origin, the Hugging Face configuration, and the names that the tensors have in saved files.
+
+        The configuration lacks its class names, because the manifest lists them already.
+        """
+        config: dict[str, Any] = json.loads(self.model.config.to_json_string())
+        without_classes = {name: value for name, value in config.items() if name not in _CLASS_NAMES}
+        # The names are left out for Vision Transformers, because `fedbus.artifacts.weights` can derive them.
+        tensors = {} if self.model.config.model_type == "vit" else saved_names(self.model)
+        resizing = describe_resizing(self.resizing)
+        return {"config": without_classes, "tensors": tensors, **self.origin, RESIZING: resizing}
+
+    @property
+    def image_size(self) -> int | tuple[int, int]:
+        """Side length in pixels, or height and width if they differ.
+
+        Raises ExportError if neither the image processor nor the configuration has a size.
+        """
+        size = self.size or getattr(self.model.config, "image_size", None)
+        if size is None:
+            raise ExportError(f"the image size of {self.name} is unknown", hint=SIZE_HINT)
+        return size if isinstance(size, int) else as_size(*size)
+
+    def describe(self, parameters: int) -> ImageSpec:
+        """Return the manifest's description of the model; `parameters` is the number of all its parameters."""
+        return ImageSpec(
+            architecture=type(self.model).__name__,
+            image_size=self.image_size,
+            channels=getattr(self.model.config, "num_channels", 3),
+            classes=self.classes,
+            mean=self.mean,
+            std=self.std,
+            parameters_total=parameters,
+            licence=self.licence,
+        )
+
+    @property
+    def classes(self) -> tuple[str, ...]:
+        """Class names in the order of the logits. The class id is added to names that occur more than once.
+
+        Raises ClassNamesError when a name is too long.
+        """
+        return bounded(classes_of(self.model.config))
+
+
+def saved_names(model: PreTrainedModel) -> dict[str, str]:
+    """Return a mapping from tensor names in saved files to parameter names in the model.
+
+    The value is empty for a tensor that transformers computes from others when it saves the model.
+    """
+    tensors = model.state_dict()
+    model_names = {id(tensor): name for name, tensor in tensors.items()}
+    saved = revert_weight_conversion(model, tensors)
+    return {saved_name: model_names.get(id(tensor), "") for saved_name, tensor in saved.items()}
+
+
+def load_base(
+    source: str,
+    *,
+    licence: str | None = None,
+    classes: Sequence[str] | None = None,
+    seed: int = 0,
+    stage: Stage = lambda _: None,
+) -> BaseModel:
+    """Load a model from a local folder (as `save_pretrained` writes it) or by its name on the Hugging Face hub.
+
+    `classes` replaces the classification head by a new one for these classes, with random weights from `seed`. A model
+    that has exactly these classes, in any order, keeps its head. `stage` is called with a short text, and every few
+    seconds during a download, to show progress.
+
+    Raises:
+        ExportError: the model does not exist, is not an image classifier or lacks weights, its image processor settings
+            do not fit it, or `classes` is invalid. A model without a classification head needs `classes`.
+    """
+    disable_progress_bar()
+    with loading(source, stage):
+        config = AutoConfig.from_pretrained(source)
+        if type(config) not in MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING:
+            raise ExportError(f"{source!r} has the type {config.model_type!r}, which is not an image classifier")
+        model, loaded = AutoModelForImageClassification.from_pretrained(
+            source, attn_implementation="eager", dtype=torch.float32, output_loading_info=True
+        )
+    prefix = f"{model.base_model_prefix}."
+    missing_body = sorted(name for name in loaded["missing_keys"] if name.startswith(prefix))
+    missing_head = loaded["missing_keys"] - set(missing_body)
+    if missing_body:
+        raise ExportError(f"{source!r} lacks weights: {some_of(missing_body)}")
+    if missing_head and classes is None:
+        raise ExportError(f"{source!r} has no classification head", hint="name the classes with --labels FILE")
+    channels = getattr(model.config, "num_channels", 3)
+    processor = json_file(source, FILE_NAME)
+    try:
+        steps, size = image_steps(processor, config.to_dict(), channels)
+    except PreparationError as error:
+        raise ExportError(f"{source!r}: {error.message}", hint=error.hint) from None
+    if steps.swaps_channels:
+        _swap_channels(model)
+    own_size = getattr(config, "image_size", None)
+    if size is not None and own_size is not None and size != sides(own_size):
+        _check_size(model.eval(), channels, size, source)
+    base = BaseModel(
+        model=model.eval(),
+        name=Path(source).name or source,
+        mean=steps.mean,
+        std=steps.std,
+        licence=licence or card_licence(source),
+        origin={"source": source, "revision": getattr(config, "_commit_hash", None), "processor": processor},
+        size=size,
+        resizing=steps.resizing,
+        swaps_channels=steps.swaps_channels,
+    )
+    if classes is None:
+        return base
+    if missing_head or not has_classes(model.config, classes):
+        return replace_head(base, classes, seed=seed)
+    sort_head(model, classes)
+    return base
+
+
+def _swap_channels(model: PreTrainedModel) -> None:
+    """Let a model for images in the order blue, green, red take them as red, green, blue."""
+    # The body comes first. peft calls the `forward` of the whole model directly, which would skip a hook on the model.
+    next(model.children()).register_forward_pre_hook(_swapped, with_kwargs=True)
+
+
+def _swapped(
+    _: torch.nn.Module, args: tuple[Any, ...], options: dict[str, Any]
+) -> tuple[tuple[Any, ...], dict[str, Any]]:
+    """Reverse the channels of the images, which are the first argument, or the one named `pixel_values`."""
+    pixels = args[0] if args else options["pixel_values"]
+    # Every engine has the operators Split and Concat.
+    reverse = torch.cat(pixels.split(1, dim=1)[::-1], dim=1)
+    return ((reverse, *args[1:]), options) if args else (args, {**options, "pixel_values": reverse})
+
+
+def _check_size(model: PreTrainedModel, channels: int, size: tuple[int, int], source: str) -> None:
+    """Raise ExportError if the model does not take images of the size that its image processor makes.
+
+    Many models, such as convolutions, take any size, also if their configuration names another one.
+    """
+    try:
+        with torch.no_grad():
+            model(torch.zeros(1, channels, *size))
+    except Exception as error:
+        # Each architecture raises its own types of exceptions.
+        expected = sides(model.config.image_size)
+        raise ExportError(
+            f"{source!r}: the processor produces images of {size[0]} x {size[1]} pixels, "
+            f"but the model takes {expected[0]} x {expected[1]}",
+            hint=f"correct the size in {FILE_NAME}, or image_size in config.json",
+        ) from error
+
+
+def has_classes(config: Any, classes: Sequence[str]) -> bool:
+    """Return whether a Hugging Face configuration has exactly these classes, in any order."""
+    return sorted(classes_of(config)) == sorted(make_unique(classes))
+
+
+def classes_of(config: Any) -> tuple[str, ...]:
+    """Return the class names of a Hugging Face configuration in the order of the logits, made unique."""
+    return make_unique(str(config.id2label[index]) for index in sorted(config.id2label))
+
+
+def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
+    """Put the outputs of a model that has exactly these classes into their order."""
+    own = {name: index for index, name in enumerate(classes_of(model.config))}
+    classes = make_unique(classes)
+    order = [own[name] for name in classes]
+    layers = dict.fromkeys(model.get_submodule(name.rpartition(".")[0]) for name in head_parameters(model))
+    outputs = [layer for layer in layers if isinstance(layer, _LINEAR) and len(layer.weight) == len(order)]
+    for layer in outputs:
+        # A distilled model has two output layers. A square layer before the last one is a hidden layer.
+        if layer is outputs[-1] or layer.weight.shape[1] != len(order):
+            for values in layer.parameters():
+                values.data = values.data[order]
+    model.config.id2label = dict(enumerate(classes))
+    model.config.label2id = {name: index for index, name in enumerate(classes)}
+
+
+def replace_head(base: BaseModel, classes: Sequence[str], *, seed: int) -> BaseModel:
+    """Return a copy of the model with a new head: weights from normal(0, initializer_range), and biases of zero.
+
+    The class id is added to names that occur more than once. Raises ExportError for fewer than two classes or an empty
+    name.
+    """
+    if len(classes) < 2 or not all(name.strip() for name in classes):
+        raise ExportError(
+            f"a head needs two or more class names, none of them empty, but got {some_of(classes) or 'none'}"
+        )
+    classes = make_unique(classes)
+    config = type(base.model.config).from_dict(base.model.config.to_dict())
+    config.id2label = dict(enumerate(classes))
+    config.label2id = {name: index for index, name in enumerate(classes)}
+    config._attn_implementation = "eager"
+    model = type(base.model)(config)
+    head = head_parameters(model)
+    model.load_state_dict({n: v for n, v in base.model.state_dict().items() if n not in head}, strict=False)
+    generator = torch.Generator().manual_seed(seed)
+    with torch.no_grad():
+        for name in head:
+            values = model.get_parameter(name)
+            # One-dimensional weights scale a norm and keep their initial value of one.
+            if values.ndim > 1:
+                values.normal_(0.0, getattr(config, "initializer_range", 0.02), generator=generator)
+            elif name.endswith("bias"):
+                values.zero_()
+    if base.swaps_channels:
+        _swap_channels(model)
+    return replace(base, model=model, origin={**base.origin, "fresh_head": True})

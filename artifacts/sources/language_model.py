@@ -1,0 +1,77 @@
+"""Load a Hugging Face language model to build artifacts from. Its classes are the tokens of its vocabulary."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import torch
+from transformers import AutoConfig, AutoModelForCausalLM
+from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING
+from transformers.utils.logging import disable_progress_bar
+
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.sources.declared_model import Model, Text
+from fedbus.artifacts.sources.hub import card_licence, loading, tokenizer_file
+from fedbus.data.files import some_of
+from fedbus.data.texts import BYTES, open_tokenizer
+
+MAX_CLASSES = 10_000
+"""Largest vocabulary, in tokens. At every position of a text, a model returns one value per token of the vocabulary.
+onnxruntime returns all of them after each training step, so a large vocabulary needs much memory."""
+
+
+def is_language_model(source: str) -> bool:
+    """Return whether a folder or a model on the hub is a causal language model. False if it cannot be loaded."""
+    try:
+        with loading(source):
+            return type(AutoConfig.from_pretrained(source)) in MODEL_FOR_CAUSAL_LM_MAPPING
+    except ExportError:
+        # A later attempt to load the model raises the same error.
+        return False
+
+
+def load_language_model(source: str, *, tokens: int, licence: str | None = None) -> Model:
+    """Load a language model from a local folder (as `save_pretrained` writes it) or by its name on the hub.
+
+    `tokens` is the number of tokens in an example, which is a window of a text. Class names are the tokens in the
+    model's tokenizer. Without one, they are bytes for a vocabulary of 256, and numbers for any other.
+
+    Raises:
+        ExportError: the model does not exist or lacks weights, its vocabulary exceeds MAX_CLASSES or is smaller than
+            that of its tokenizer, or it does not support windows this long.
+        TextError: the tokenizer cannot be read.
+    """
+    disable_progress_bar()
+    with loading(source):
+        model, loaded = AutoModelForCausalLM.from_pretrained(source, dtype=torch.float32, output_loading_info=True)
+    if missing := sorted(loaded["missing_keys"]):
+        raise ExportError(f"{source!r} lacks weights: {some_of(missing)}")
+    config = model.config
+    # Otherwise the key-value cache for generating text would be exported as additional outputs.
+    config.use_cache = False
+    if config.vocab_size > MAX_CLASSES:
+        raise ExportError(
+            f"{source!r} has a vocabulary of {config.vocab_size:,} tokens; the limit is {MAX_CLASSES:,}",
+            hint="use a model with a smaller vocabulary, such as one of bytes: save GPT2LMHeadModel(GPT2Config("
+            "vocab_size=256, n_embd=64, n_layer=2, n_head=2)) with save_pretrained, and train it with --train full",
+        )
+    if tokens > (longest := getattr(config, "max_position_embeddings", tokens)):
+        raise ExportError(f"windows of {tokens} tokens exceed the {longest} tokens that {source!r} supports")
+    file = tokenizer_file(source)
+    return Model(
+        module=model.eval(),
+        input=Text(tokens, tokenizer=file),
+        classes=_names(source, file, config.vocab_size),
+        name=Path(source).name or source,
+        licence=licence or card_licence(source),
+    )
+
+
+def _names(source: str, file: Path | None, count: int) -> tuple[str, ...]:
+    """Return `count` token names. A model may have more tokens than its tokenizer; the rest are named "unused N"."""
+    if file is None:
+        return BYTES if count == len(BYTES) else tuple(str(number) for number in range(count))
+    names = open_tokenizer(file).classes
+    if len(names) > count:
+        raise ExportError(f"the tokenizer of {source!r} has {len(names)} tokens and the model {count}")
+    return *names, *(f"unused {number}" for number in range(len(names), count))

@@ -1,0 +1,168 @@
+"""Suggest a model for a dataset: a small neural network with random weights, which fedbus trains from scratch."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import torch
+from torch import nn
+
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.manifest import SUGGESTED
+from fedbus.artifacts.model_input import quantity_of
+from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
+from fedbus.data.dataset import DatasetManifest
+from fedbus.data.image_sides import sides
+from fedbus.data.tables.infer import width_of
+from fedbus.data.tables.schema import CategoryColumn
+from fedbus.data.texts import BYTES
+
+HIDDEN = 128
+"""Width of the hidden layer of a model of vectors."""
+MANY_NUMBERS = 100
+"""Numbers in a vector above which the learning rate is lower. AdamW moves each weight by about the rate in its first
+steps. For correlated numbers, such as those of a time series, these moves add up, and the loss diverges."""
+BUCKETS = 8192
+"""Number of different hashes of token sequences. Half as many are hardly worse, twice as many not better."""
+
+
+@dataclass(frozen=True)
+class SuggestedModel(Model):
+    """A model with the build options that suit it, and the reason for its choice.
+
+    `train_on` is the default of runs (`ArtifactManifest.train_on`). A network with random weights needs all examples.
+    If it is trained only on misclassified ones, it forgets in one round what it learned in the one before.
+    """
+
+    options: BuildOptions = field(default_factory=lambda: BuildOptions("full"))
+    reason: str = ""
+    train_on: str | None = None
+
+    @property
+    def about(self) -> dict[str, Any]:
+        """Origin of the model, for the manifest."""
+        return {**super().about, SUGGESTED: self.reason, "train_on": self.train_on}
+
+
+class Perceptron(nn.Sequential):
+    """A network with one hidden layer, from vectors [n, values] to outputs [n, outputs]."""
+
+    def __init__(self, values: int, outputs: int) -> None:
+        super().__init__(nn.Linear(values, HIDDEN), nn.GELU(), nn.Linear(HIDDEN, outputs))
+
+
+class ConvolutionalNetwork(nn.Sequential):
+    """A network with two convolutions, from images [n, channels, height, width] to logits [n, classes].
+
+    The first one reduces images of any size to at most 16 x 16 positions, which bounds the time of a step. Each axis
+    has its own stride, so that the shorter side of an oblong image keeps its details.
+    """
+
+    def __init__(self, size: int | tuple[int, int], channels: int, classes: int) -> None:
+        height, width = sides(size)
+        strides = _stride(height), _stride(width)
+        kernel = _kernel(strides[0]), _kernel(strides[1])
+        padding = kernel[0] // 2, kernel[1] // 2
+        first = [nn.Conv2d(channels, 32, kernel, strides, padding), nn.GroupNorm(4, 32), nn.ReLU()]
+        height, width = math.ceil(height / strides[0]), math.ceil(width / strides[1])
+        if max(height, width) > 8:
+            factors = 1 + (height > 8), 1 + (width > 8)
+            first.append(nn.MaxPool2d(factors))
+            height, width = height // factors[0], width // factors[1]
+        second = [nn.Conv2d(32, 64, 3, padding=1), nn.GroupNorm(4, 64), nn.ReLU()]
+        super().__init__(*first, *second, nn.Flatten(), nn.Linear(64 * height * width, classes))
+
+
+def _stride(side: int) -> int:
+    return 1 if side <= 16 else 2 * math.ceil(side / 32)
+
+
+def _kernel(stride: int) -> int:
+    return 3 if stride == 1 else max(5, stride + 1)
+
+
+class TokenSequences(nn.Module):
+    """A linear model of the short sequences of tokens in a text, from ids [n, tokens] to logits [n, classes].
+
+    Each sequence has a weight for each class. Sequences with the same hash share theirs, as in the hashing trick
+    (Weinberger et al. 2009, arXiv 0902.2206). Ids from `vocabulary` on mark the end of a text.
+    """
+
+    def __init__(self, vocabulary: int, length: int, classes: int) -> None:
+        super().__init__()
+        self.weights, self.bias = nn.Embedding(BUCKETS, classes), nn.Parameter(torch.zeros(classes))
+        nn.init.zeros_(self.weights.weight)
+        self._vocabulary, self._length = vocabulary, length
+
+    def forward(self, tokens: torch.Tensor) -> torch.Tensor:
+        """Return the logits."""
+        count = tokens.shape[1] - self._length + 1
+        hashes = tokens[:, :count]
+        for offset in range(1, self._length):
+            hashes = hashes * 271 + tokens[:, offset : offset + count]
+        # Texts are padded at their end, so a sequence is complete if its last token is part of the text.
+        is_complete = (tokens[:, self._length - 1 :] < self._vocabulary).float()
+        total = (self.weights(hashes * 40503 % BUCKETS) * is_complete.unsqueeze(-1)).sum(1)
+        logits: torch.Tensor = total / is_complete.sum(1, keepdim=True).clamp(min=1).sqrt() + self.bias
+        return logits
+
+
+def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> SuggestedModel:
+    """Return a model for the examples and labels of a dataset, with random weights that depend only on `seed`.
+
+    Raises:
+        ExportError: the dataset has windows for a language model, or it has quantities for other data than vectors.
+    """
+    quantity = quantity_of(dataset)
+    with torch.random.fork_rng(devices=[]):
+        torch.manual_seed(seed)
+        if dataset.image is not None:
+            size, channels = dataset.image.size, dataset.image.channels
+            model = SuggestedModel(
+                ConvolutionalNetwork(size, channels, len(dataset.classes)),
+                Images(size, channels),
+                options=BuildOptions("full", "adamw", learning_rate=0.005, seed=seed),
+                reason="two convolutions learn shapes from a few hundred images",
+                train_on="all",
+            )
+        elif dataset.tokens is not None:
+            model = _text_model(dataset, dataset.tokens, seed)
+        else:
+            values = dataset.values or 0
+            model = SuggestedModel(
+                Perceptron(values, 1 if quantity else len(dataset.classes)),
+                Vectors(values),
+                options=BuildOptions("full", "adamw", learning_rate=_rate_for_vectors(dataset), seed=seed),
+                reason="one hidden layer learns most tables as well in ten rounds as on a single computer",
+            )
+    named = replace(model, name=dataset.name[:100])
+    labelled = with_labels(named, dataset.classes, quantity)
+    assert isinstance(labelled, SuggestedModel)
+    return labelled
+
+
+def _rate_for_vectors(dataset: DatasetManifest) -> float:
+    """Return the learning rate of a perceptron. Categories do not count as numbers, because most of them are 0."""
+    columns = dataset.table.columns if dataset.table else ()
+    numbers = (dataset.values or 0) - width_of([column for column in columns if isinstance(column, CategoryColumn)])
+    return 0.05 if numbers <= MANY_NUMBERS else 0.005
+
+
+def _text_model(dataset: DatasetManifest, tokens: int, seed: int) -> SuggestedModel:
+    if dataset.vocabulary is None:
+        raise ExportError(
+            "fedbus suggests no language model",
+            hint="name one with --model, such as a small GPT-2 configuration; for texts to classify, label each text",
+        )
+    # A single byte has little meaning. Three are part of a word. The tokens of a tokenizer are words or parts of words.
+    length = min(3, tokens) if dataset.vocabulary <= len(BYTES) else 1
+    return SuggestedModel(
+        TokenSequences(dataset.vocabulary, length, len(dataset.classes)),
+        # No token has this id, so every tokenizer can be used.
+        Text(tokens, dataset.vocabulary, padding=dataset.vocabulary),
+        options=BuildOptions("full", "adamw", learning_rate=0.3, seed=seed),
+        reason="weights for parts of words learn from few texts, where networks with random weights do not",
+    )

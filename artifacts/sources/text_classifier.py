@@ -1,0 +1,278 @@
+"""Load a Hugging Face text encoder or classifier to build artifacts for text classification from.
+
+The resulting torch module takes token ids only. It computes the attention mask from the padding token.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import torch
+from transformers import AutoConfig, AutoModel, AutoModelForSequenceClassification, PreTrainedModel
+from transformers.models.auto.modeling_auto import (
+    MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING,
+    MODEL_FOR_MASKED_LM_MAPPING,
+    MODEL_FOR_SEQUENCE_CLASSIFICATION_MAPPING,
+)
+from transformers.utils.logging import disable_progress_bar
+
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.manifest import POOLING
+from fedbus.artifacts.model_specs import TextClassifierSpec
+from fedbus.artifacts.sources.hub import card_licence, loading, tokenizer_file
+from fedbus.artifacts.sources.image_classifier import classes_of, has_classes, saved_names, sort_head
+from fedbus.data.class_names import bounded, make_unique
+from fedbus.data.files import some_of
+from fedbus.data.labelled_texts import MAX_TOKENS
+from fedbus.data.texts import BYTES, PADDING, TOKENIZER_NAME, Tokenizer, open_tokenizer
+
+_CLASSIFIER = "ForSequenceClassification"
+"""End of the names of architectures that have a classification head."""
+
+
+@dataclass(frozen=True)
+class TextClassifier:
+    """A text classifier to build artifacts from. Its module takes token ids int64 [n, tokens] and returns logits.
+
+    `origin` records in the manifest where the model is from, and how its exported files are used. `tokenizer` is the
+    file of its tokenizer. Without one, its tokens are bytes.
+    """
+
+    module: torch.nn.Module
+    spec: TextClassifierSpec
+    name: str
+    origin: Mapping[str, Any]
+    tokenizer: Path | None
+    kind = "text-classification"
+    loss = None
+
+    @property
+    def about(self) -> Mapping[str, Any]:
+        """Origin of the model, for the manifest."""
+        return self.origin
+
+    def describe(self, parameters: int) -> TextClassifierSpec:
+        """Return the manifest's description of the model; `parameters` is the number of all its parameters."""
+        return self.spec.model_copy(update={"parameters_total": parameters})
+
+
+def is_text_classifier(source: str) -> bool:
+    """Return whether a folder or a model on the hub is a text encoder or classifier. False if it cannot be loaded."""
+    try:
+        with loading(source):
+            config = AutoConfig.from_pretrained(source)
+    except ExportError:
+        # A later attempt to load the model raises the same error.
+        return False
+    if _has_head(config):
+        return type(config) in MODEL_FOR_SEQUENCE_CLASSIFICATION_MAPPING
+    # Encoders such as BERT are trained to restore masked tokens. A few of them can also be used as language models.
+    is_encoder = type(config) in MODEL_FOR_MASKED_LM_MAPPING and not getattr(config, "is_decoder", False)
+    return is_encoder and type(config) not in MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING
+
+
+def load_text_classifier(
+    source: str,
+    *,
+    classes: Sequence[str] | None = None,
+    tokens: int | None = None,
+    frozen: bool = True,
+    licence: str | None = None,
+    seed: int = 0,
+) -> TextClassifier:
+    """Load a text classifier from a local folder (as `save_pretrained` writes it) or by its name on the hub.
+
+    A classifier keeps its own head if `classes` is None or has exactly its classes, in any order. Any other model gets
+    a new head for `classes`: see `MeanPoolingClassifier`.
+
+    Args:
+        source: the folder or the name.
+        classes: the class names of the new head.
+        tokens: the length of a text, by default `MAX_TOKENS` or as many as the model supports.
+        frozen: whether only the head will be trained.
+        licence: licence of the model, by default that of its card.
+        seed: random seed of the new head.
+
+    Raises:
+        ExportError: the model does not exist, lacks weights, its tokenizer or a head, or does not support this length.
+        TextError: the tokenizer cannot be read.
+    """
+    disable_progress_bar()
+    with loading(source):
+        config = AutoConfig.from_pretrained(source)
+    if config.is_encoder_decoder:
+        raise ExportError(
+            f"{source!r} has an encoder and a decoder, which is not supported",
+            hint="use an encoder, such as sentence-transformers/all-MiniLM-L6-v2",
+        )
+    own = classes_of(config) if _has_head(config) else None
+    if classes is None and own is None:
+        raise ExportError(f"{source!r} has no classification head", hint="name the classes with --labels FILE")
+    file = tokenizer_file(source)
+    tokenizer = open_tokenizer(file)
+    _check_vocabulary(source, config.vocab_size, tokenizer, is_file=file is not None)
+    names = tuple(make_unique(classes or own or ()))
+    longest = getattr(config, "max_position_embeddings", None) or MAX_TOKENS
+    if tokens is not None and tokens > longest:
+        raise ExportError(f"texts of {tokens} tokens exceed the {longest} tokens that {source!r} supports")
+    padding = getattr(config, "pad_token_id", None) or 0
+    if own and has_classes(config, names):
+        model = _load(AutoModelForSequenceClassification, source)
+        sort_head(model, names)
+        module: torch.nn.Module = MaskedClassifier(model, padding)
+    else:
+        model = _load(AutoModel, source)
+        module = MeanPoolingClassifier(
+            model, padding, classes=len(names), frozen=frozen, seed=seed, tokenizer=tokenizer
+        )
+    pooling = None
+    if isinstance(module, MeanPoolingClassifier):
+        pooling = {"layers": list(module.layers), "length": module.length}
+    origin = {
+        "source": source,
+        "revision": getattr(config, "_commit_hash", None),
+        "config": {
+            key: value for key, value in json.loads(model.config.to_json_string()).items() if "label" not in key
+        },
+        "tensors": _tensor_names(module, model),
+        POOLING: pooling,
+    }
+    spec = TextClassifierSpec(
+        architecture=type(model).__name__,
+        tokens=tokens or min(longest, MAX_TOKENS),
+        vocabulary=len(tokenizer.classes),
+        padding=padding,
+        classes=bounded(names),
+        parameters_total=1,
+        licence=licence or card_licence(source),
+    )
+    return TextClassifier(module.eval(), spec, Path(source).name or source, origin, file)
+
+
+def _has_head(config: Any) -> bool:
+    return any(name.endswith(_CLASSIFIER) for name in config.architectures or ())
+
+
+def _load(kind: Any, source: str) -> PreTrainedModel:
+    """Load the pretrained model. Raise ExportError if weights are missing, except those of an encoder's pooler."""
+    with loading(source):
+        model, loaded = kind.from_pretrained(
+            source, attn_implementation="eager", dtype=torch.float32, output_loading_info=True
+        )
+    if missing := sorted(name for name in loaded["missing_keys"] if not name.startswith("pooler.")):
+        raise ExportError(f"{source!r} lacks weights: {some_of(missing)}")
+    # Decoders would return their key-value cache as well.
+    model.config.use_cache = False
+    return model
+
+
+def _tensor_names(module: torch.nn.Module, model: PreTrainedModel) -> dict[str, str]:
+    """Return a mapping from tensor names in files that transformers can load to the names in the module.
+
+    Tensors that only the module has, such as those of a new head, keep their names.
+    """
+    names = {saved: name and f"model.{name}" for saved, name in saved_names(model).items()}
+    return names | {name: name for name in module.state_dict() if not name.startswith("model.")}
+
+
+def _check_vocabulary(source: str, size: int, tokenizer: Tokenizer, *, is_file: bool) -> None:
+    """Raise ExportError if the model has fewer tokens than its tokenizer, or other tokens than bytes without one."""
+    if not is_file and size != len(BYTES):
+        raise ExportError(
+            f"{source!r} has no {TOKENIZER_NAME}",
+            hint="write it into the model's folder with tokenizer.save_pretrained",
+        )
+    if size < len(tokenizer.classes):
+        raise ExportError(f"the tokenizer of {source!r} has {len(tokenizer.classes)} tokens, and the model {size}")
+
+
+_FEATURE_LENGTH = 12.0
+"""Length (L2 norm) of the feature vector of each text.
+
+With it, the default learning rate of 0.03 neither diverges nor takes many rounds, whatever the encoder's own scale is.
+"""
+_RANDOM_TEXTS, _RANDOM_TOKENS = 32, 32
+"""Number and length of the random texts whose mean activations are subtracted."""
+
+
+class MaskedClassifier(torch.nn.Module):
+    """A Hugging Face text classifier with its own head. It takes ids int64 [n, tokens] and returns logits."""
+
+    def __init__(self, model: Any, padding: int) -> None:
+        super().__init__()
+        self.model, self.config, self.padding = model, model.config, padding
+
+    def forward(self, ids: torch.Tensor) -> torch.Tensor:
+        """Return logits float32 [n, classes]."""
+        logits: torch.Tensor = self.model(ids, attention_mask=ids != self.padding).logits
+        return logits
+
+
+class MeanPoolingClassifier(torch.nn.Module):
+    """A Hugging Face text encoder with a new linear head, which takes the mean of the activations of all tokens.
+
+    The mean is a much better feature than the output for the first token, on which transformers puts new heads. That
+    output has little information about a text until the encoder is trained too (Reimers and Gurevych 2019, arXiv
+    1908.10084).
+
+    If the encoder stays `frozen`, the head takes three means: of the embeddings, and after the middle and the last
+    layer. The last one represents the topic of a text, and the others its words and style, which reveal spam.
+
+    The means of all texts have a large part in common. It would slow training down, so it is subtracted (Mu and
+    Viswanath 2018, arXiv 1702.01417). It is measured on random texts, because the users' texts are not known here.
+    """
+
+    centre: torch.Tensor
+    layers: tuple[int, ...]
+    """The layers whose activations are features. 0 is the input of the first one."""
+
+    def __init__(
+        self, encoder: Any, padding: int, *, classes: int, frozen: bool, seed: int, tokenizer: Tokenizer
+    ) -> None:
+        super().__init__()
+        self.model, self.config, self.padding = encoder, encoder.config, padding
+        if hasattr(encoder, "pooler"):
+            # It computes the output for the first token, which is not used.
+            encoder.pooler = None
+        last = self.config.num_hidden_layers
+        self.layers = (0, last // 2, last) if frozen else (last,)
+        self.length = _FEATURE_LENGTH / math.sqrt(len(self.layers))
+        width = self.config.hidden_size
+        self.register_buffer("centre", torch.zeros(len(self.layers), width))
+        self.head = torch.nn.Linear(len(self.layers) * width, classes)
+        generator = torch.Generator().manual_seed(seed)
+        with torch.no_grad():
+            self.head.weight.normal_(0, 0.02, generator=generator)
+            self.head.bias.zero_()
+            length = min(_RANDOM_TOKENS, getattr(self.config, "max_position_embeddings", _RANDOM_TOKENS))
+            self.centre.copy_(self._means(_random_texts(tokenizer, length, generator)).mean(0))
+
+    def forward(self, ids: torch.Tensor) -> torch.Tensor:
+        """Return logits float32 [n, classes] for ids int64 [n, tokens]."""
+        means = self._means(ids) - self.centre
+        norms = (means * means).sum(-1, keepdim=True).clamp(min=1e-12).sqrt()
+        logits: torch.Tensor = self.head((means * (self.length / norms)).flatten(1))
+        return logits
+
+    def _means(self, ids: torch.Tensor) -> torch.Tensor:
+        """Return the mean activations after each of the layers, without the padding, float32 [n, layers, hidden]."""
+        mask = ids != self.padding
+        states = self.model(ids, attention_mask=mask, output_hidden_states=True).hidden_states
+        weights = mask[:, :, None].to(states[0].dtype)
+        count = weights.sum(1).clamp(min=1)
+        return torch.stack([(states[layer] * weights).sum(1) / count for layer in self.layers], 1)
+
+
+def _random_texts(tokenizer: Tokenizer, length: int, generator: torch.Generator) -> torch.Tensor:
+    """Return texts of random tokens, int64 [n, length], with the special tokens at their beginning and end."""
+    letter, text = tokenizer.encode("a")[:1].tolist(), tokenizer.encode_texts(["a"], length)
+    ids = text[text != PADDING].tolist()
+    at = ids.index(letter[0]) if letter else len(ids)
+    before, after = (torch.tensor(part).expand(_RANDOM_TEXTS, -1) for part in (ids[:at], ids[at + len(letter) :]))
+    shape = (_RANDOM_TEXTS, length - before.shape[1] - after.shape[1])
+    return torch.cat([before, torch.randint(len(tokenizer.classes), shape, generator=generator), after], 1).long()

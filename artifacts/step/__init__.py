@@ -1,6 +1,0 @@
-"""Export a training step of a torch model as an ONNX graph: forward pass, loss, gradient and parameter update.
-
-The graph has only standard ONNX operators, so it needs no training API of onnxruntime. ``build`` writes the files. It
-splits off the frozen layers at the beginning (``split``), traces the step into operators (``trace``) and writes them as
-ONNX (``files``). ``parity_check`` compares the result with torch.
-"""
