@@ -18,10 +18,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from benchmarks.common import report
-from fedbus.agents.core.learning.decoding import clipped_parts, update_norm
-from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.learning.encodings import clipped_parts, encode_update, update_norm
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
-from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
+from fedbus.agents.core.learning.limits import LARGEST_VALUE
 
 # Weight of each update in the sum: the number of examples of a user in the default task.
 WEIGHT = 20

@@ -21,8 +21,7 @@ from benchmarks.peers.models import MODELS
 from benchmarks.peers.pictures import coloured
 from benchmarks.torch_loop import load_users
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.learning.run_tasks import run_tasks
-from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task
+from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, run_tasks
 from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE, TaskSpec

@@ -16,8 +16,7 @@ from numpy.typing import NDArray
 from benchmarks.common import report
 from fedbus.agents.core.labels.sources import simulated_labels
 from fedbus.agents.core.learning.augment import augmentation_for
-from fedbus.agents.core.learning.decoding import decode_update
-from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.learning.encodings import decode_update, encode_update
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_kind

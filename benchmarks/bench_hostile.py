@@ -21,9 +21,9 @@ from rich.table import Table
 from benchmarks.common import report
 from fedbus.agents.core.labels.sources import simulated_labels
 from fedbus.agents.core.learning.augment import augmentation_for
-from fedbus.agents.core.learning.clipping import clip_factor, median_limit
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.interfaces import Engine, TaskType
+from fedbus.agents.core.learning.limits import clip_factor, median_limit
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.agents.core.schemas.events import TaskAssigned

@@ -21,8 +21,8 @@ from rich.table import Table
 from benchmarks.common import write
 from benchmarks.memory import peak_growth_mb, resident_mb
 from benchmarks.peers.environments import environment, python_of
-from fedbus.agents.core.learning.decoding import clipped_parts
-from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
+from fedbus.agents.core.learning.encodings import clipped_parts
+from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import LocalWork, Step, needs_work
 

@@ -28,7 +28,7 @@ from fedbus.agents.core.client_protocol.presence import HELLO_S, SILENT_HEARTBEA
 from fedbus.agents.core.client_protocol.reputation import FIRST_SLOTS
 from fedbus.agents.core.learning.augment import augment, mix
 from fedbus.agents.core.learning.encodings import BLOCK, encode_update
-from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
+from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, TaskSpec

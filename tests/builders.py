@@ -11,9 +11,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.learning.decoding import update_norm
-from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
+from fedbus.agents.core.learning.encodings import encode_update, update_norm
+from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,

@@ -15,13 +15,12 @@ import numpy as np
 from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.client.objects import ClientObjects
-from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.learning.encodings import decode_control, decode_state, encode_update
+from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
-from fedbus.agents.core.learning.remembered_features import RememberedFeatures
 from fedbus.agents.core.learning.selection import account
-from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, run_task
+from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, encode_upload, run_task
 from fedbus.agents.core.learning.task_types import check_kind, open_kind
-from fedbus.agents.core.learning.user_state import decode_control, decode_state, encode_upload
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
 from fedbus.agents.core.schemas.run_config import TaskSpec

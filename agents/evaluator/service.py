@@ -13,8 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
-from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores
+from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
 from fedbus.agents.core.learning.task_types import TaskKindUnknownError, open_kind
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset

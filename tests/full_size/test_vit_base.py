@@ -18,7 +18,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from fedbus.agents.core.learning.decoding import decode_update
+from fedbus.agents.core.learning.encodings import decode_update
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned, UpdateSubmitted

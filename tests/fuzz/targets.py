@@ -35,9 +35,8 @@ from fedbus.agents.core.client_protocol.upload_rules import (
 from fedbus.agents.core.labels.label_file import match_answers
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import RecordedAnswers, SimulatedLabeller
-from fedbus.agents.core.learning.decoding import decode_update, update_norm
-from fedbus.agents.core.learning.encodings import encode_update, encoded_size
-from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
+from fedbus.agents.core.learning.encodings import decode_update, encode_update, encoded_size, update_norm
+from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.gateway.objects import UnsatisfiableRangeError, parse_range
 from fedbus.agents.labeller.label_file import read_answers, read_label_file
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt

@@ -10,10 +10,8 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.client_protocol.messages import ProtocolError
-from fedbus.agents.core.learning.decoding import update_norm
-from fedbus.agents.core.learning.encodings import Buffer, encoded_size
+from fedbus.agents.core.learning.encodings import STATE_ENCODING, Buffer, encoded_size, update_norm
 from fedbus.agents.core.learning.selection import account
-from fedbus.agents.core.learning.user_state import ENCODING
 from fedbus.agents.core.schemas.events import RejectionCode, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -143,7 +141,7 @@ def check_state(state: Buffer, expected: Expected) -> None:
     if not expected.config.keeps_user_state:
         return
     try:
-        update_norm(state, ENCODING, expected.parameters)
+        update_norm(state, STATE_ENCODING, expected.parameters)
     except FedbusError as error:
         code: RejectionCode = "size" if error.code == "size" else "nonfinite"
         raise UpdateRefusedError(code, f"the state of the user: {error.message}") from None

@@ -21,7 +21,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.magnitudes import FRACTION_BITS, finite_largest
+from fedbus.agents.core.learning.limits import FRACTION_BITS, finite_largest
 from fedbus.bus.errors import FedbusError
 
 MAX_WEIGHT = 2**29

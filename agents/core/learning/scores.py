@@ -1,19 +1,139 @@
-"""Scores of a model. For a classifier, they are accuracy, cross-entropy, accuracy per class and confusion matrix."""
+"""Scores of a model. For a classifier, they are accuracy, cross-entropy, accuracy per class and confusion matrix.
+
+The JSON form of confusion matrices: all rows for few classes, otherwise a sparse list of cells.
+
+Divide the held-out examples into two halves: one to select the best round, and one to measure its model.
+
+A model that was selected as the best on some examples has a better score on them than on new ones. So the score of the
+best round comes from examples that took no part in the selection.
+
+Group the levels of a quantity into a few ranges, for the table of true and estimated values in an evaluation.
+
+Convert scores to the event ``model.evaluated`` and back.
+
+The event has only the scores of all examples. The results by class are in a stored object, the details, to which it
+refers.
+
+An evaluation compares a round's model with the run's base model. The base model is evaluated as round 0. The later
+evaluations of the run contain its scores again.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated, NamedTuple
+from functools import cache, lru_cache
+from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
-from pydantic import Field
+from pydantic import BeforeValidator, Field, PlainSerializer
 
-from fedbus.agents.core.learning.confusion import ConfusionCounts
-from fedbus.agents.core.learning.halves import Indices, scores_of_halves
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, Halves, Score
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, Ref
+
+MAX_DENSE_CLASSES = 100
+"""Largest number of classes whose matrix is written in full. A thousand classes have a million cells, nearly all 0."""
+
+
+class _Sparse(Frozen):
+    """A square matrix without its zeros. A cell is [true class, predicted class, count]."""
+
+    classes: int = Field(ge=1, le=10_000)
+    cells: tuple[tuple[int, int, int], ...]
+
+    def rows(self) -> list[list[int]]:
+        """Return the whole matrix."""
+        rows = [[0] * self.classes for _ in range(self.classes)]
+        for true, predicted, count in self.cells:
+            if not (0 <= true < self.classes and 0 <= predicted < self.classes):
+                raise ValueError(f"[{true}, {predicted}, {count}] is outside of {self.classes} classes")
+            rows[true][predicted] = count
+        return rows
+
+
+def _read(value: Any) -> Any:
+    return _Sparse.model_validate(value).rows() if isinstance(value, Mapping) else value
+
+
+def _write(rows: tuple[tuple[int, ...], ...]) -> Any:
+    if len(rows) <= MAX_DENSE_CLASSES:
+        return rows
+    cells = ((true, at, count) for true, row in enumerate(rows) for at, count in enumerate(row) if count)
+    return _Sparse(classes=len(rows), cells=tuple(cells))
+
+
+ConfusionCounts = Annotated[
+    tuple[tuple[int, ...], ...], BeforeValidator(_read), PlainSerializer(_write, when_used="json")
+]
+"""A confusion matrix: numbers of examples, ``[true][predicted]``.
+
+In JSON, it is a list of rows, or ``{"classes": n, "cells": [[true, predicted, count], …]}`` for more than
+``MAX_DENSE_CLASSES`` classes. When reading, both forms are accepted, the second for up to 10,000 classes.
+"""
+
+
+MIN_EXAMPLES = 20
+"""With fewer examples, a half would say too little about a model."""
+Indices = NDArray[np.int64]
+
+
+@lru_cache(maxsize=4)
+def halves_of(examples: int) -> tuple[Indices, Indices] | None:
+    """Return the indices of both halves, or None if there are too few examples.
+
+    They depend only on the number of examples, so that all runs with the same held-out examples have the same halves.
+    """
+    if examples < MIN_EXAMPLES:
+        return None
+    # Unlike numpy's permutations, the raw numbers are the same in each version of numpy.
+    order = np.argsort(np.random.PCG64(0).random_raw(examples), kind="stable")
+    return np.sort(order[: examples // 2]), np.sort(order[examples // 2 :])
+
+
+def scores_of_halves(score: Callable[[Indices], Score], examples: int) -> Halves | None:
+    """Return the scores of a model on each half of the examples, or None if there are too few.
+
+    Args:
+        score: returns the score on the examples with these indices.
+        examples: the number of all examples.
+    """
+    if (halves := halves_of(examples)) is None:
+        return None
+    selection, report = map(score, halves)
+    return Halves(selection=selection, report=report)
+
+
+MAX_RANGES = 10
+"""Largest number of ranges. A table of 1,000 levels would have a million cells, nearly all 0."""
+_DIGITS = (3, 5, 9)
+"""Significant digits of the limits in names. The first number with which all names differ is used."""
+
+
+@cache
+def ranges_of(levels: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the names of the ranges in ascending order, such as "25 to 48". A range with one level has its name."""
+    parts = np.array_split(np.array(levels), min(MAX_RANGES, len(levels)))
+    names: list[str] = []
+    for digits in _DIGITS:
+        limits = [(_short(part[0], digits), _short(part[-1], digits)) for part in parts]
+        names = [low if low == high else f"{low} to {high}" for low, high in limits]
+        if len(set(names)) == len(names):
+            break
+    return tuple(names)
+
+
+def range_indices(levels: Sequence[str]) -> NDArray[np.int64]:
+    """Return the index of each level's range in ``ranges_of``, int64 [levels]."""
+    parts = np.array_split(np.arange(len(levels)), min(MAX_RANGES, len(levels)))
+    return np.repeat(np.arange(len(parts)), [len(part) for part in parts])
+
+
+def _short(level: str, digits: int) -> str:
+    """Round a number to significant digits, and write it without an exponent if it has up to 15 digits."""
+    return f"{float(f'{float(level):.{digits}g}'):.15g}"
+
 
 MAX_LOSS = LARGEST_LOSS
 """Upper limit for the cross-entropy of one example in nats, so that a diverged model still has a finite loss."""
@@ -139,3 +259,52 @@ def _mean_loss(own_losses: NDArray[np.float64]) -> float:
 def _finite(logits: NDArray[np.float32]) -> NDArray[np.float64]:
     wide = logits.astype(np.float64)
     return np.where(np.isfinite(wide), wide, _LOWEST)
+
+
+def details_of(classes: tuple[str, ...], base: ModelScores, updated: ModelScores) -> EvaluationDetails:
+    """Return the details object, with the results by class of both models. ``classes`` are those of the model."""
+    return EvaluationDetails(classes=result_classes(classes, base), base=base.by_class, updated=updated.by_class)
+
+
+def result_classes(classes: tuple[str, ...], scores: ModelScores) -> tuple[str, ...]:
+    """Return the names of the classes in ``scores``: the model's classes, or ranges of the quantity it estimates."""
+    return classes if scores.fit is None else ranges_of(classes)
+
+
+def evaluation_of(
+    run: str, number: int, model: str, base: ModelScores, updated: ModelScores, details: Ref
+) -> ModelEvaluated:
+    """Return the event with the scores of the model of round ``number``. ``model`` is the SHA-256 of this model."""
+    return ModelEvaluated(
+        run=run,
+        round=number,
+        model=model,
+        images=updated.images,
+        base=base.score,
+        updated=updated.score,
+        base_halves=base.halves,
+        updated_halves=updated.halves,
+        details=details,
+    )
+
+
+def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[ModelScores, ModelScores]:
+    """Return the scores of the base model and of the updated model in an evaluation.
+
+    The accuracy is computed from the confusion matrix. The other scores are those of the event.
+
+    Raises:
+        ValueError: a confusion matrix is not square or has no examples.
+    """
+    both = []
+    for classes, score, halves in (
+        (details.base, evaluated.base, evaluated.base_halves),
+        (details.updated, evaluated.updated, evaluated.updated_halves),
+    ):
+        confusion = classes.confusion
+        if any(len(row) != len(confusion) for row in confusion) or not any(map(any, confusion)):
+            raise ValueError("a confusion matrix must be square and count at least one image")
+        error = score.mean_absolute_error
+        fit = None if error is None else Fit(score.value, error)
+        both.append(replace(scores_of_counts(confusion, score.loss, fit), backdoor=score.backdoor, halves=halves))
+    return both[0], both[1]

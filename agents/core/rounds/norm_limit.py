@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from fedbus.agents.core.learning.clipping import round_limit
+from fedbus.agents.core.learning.limits import round_limit
 from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError

@@ -13,7 +13,7 @@ from functools import cached_property
 import numpy as np
 from pydantic import ValidationError
 
-from fedbus.agents.core.learning.magnitudes import value_bound
+from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.rounds.end_reasons import over
 from fedbus.agents.core.rounds.forked_rounds import round_since_origin
 from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, PublishEvent, ReadDataset

@@ -2,6 +2,8 @@
 
 ``RunningMean`` keeps only their sum. ``StoredUpdates`` keeps all of them on disk, and reads them in blocks of
 coordinates.
+
+An update whose values are multiplied by a factor when they are read.
 """
 
 from __future__ import annotations
@@ -10,13 +12,14 @@ import os
 import tempfile
 import weakref
 from collections.abc import Iterator, Sequence
+from typing import overload
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import Buffer
-from fedbus.agents.core.learning.fixed_point import FixedPointSum
-from fedbus.agents.core.learning.magnitudes import finite_largest
+from fedbus.agents.core.learning.fixed_point import FixedPointSum, UpdatePart
+from fedbus.agents.core.learning.limits import finite_largest
 from fedbus.agents.core.strategies.strategy import Parts, Vector
 
 BLOCK_BYTES = 16 << 20
@@ -166,3 +169,24 @@ class StoredUpdates:
 
 EachUpdate = StoredUpdates
 """The name of ``StoredUpdates`` in strategies for earlier versions of fedbus."""
+
+
+class ScaledParts(Sequence[UpdatePart]):
+    """The parts of an update, with their values multiplied by ``factor``."""
+
+    def __init__(self, parts: Parts, factor: float) -> None:
+        self._parts = parts
+        self._factor = np.float32(factor)
+
+    def __len__(self) -> int:
+        return len(self._parts)
+
+    @overload
+    def __getitem__(self, index: int) -> UpdatePart: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[UpdatePart]: ...
+    def __getitem__(self, index: int | slice) -> UpdatePart | list[UpdatePart]:
+        if isinstance(index, slice):
+            return [self[at] for at in range(len(self))[index]]
+        coordinates, values = self._parts[index]
+        return coordinates, values * self._factor

@@ -12,6 +12,30 @@ and rounded to float32 once. The third line uses the rounded m and v, so that th
 published state.
 
 Flower starts v at 0. With its default for tau, 1e-9, this makes no difference.
+
+FedAdagrad: an adaptive step on the server with learning rates that only fall.
+
+Source: Reddi et al., Adaptive Federated Optimization (2021, arXiv 2003.00295), algorithm 2. See
+``fedbus.agents.core.strategies.adaptive`` for the whole step. Here, v is a sum:
+
+    v <- v + delta^2
+
+FedAdam: treat the mean of the updates as a gradient, and take an Adam step on the server.
+
+Source: Reddi et al., Adaptive Federated Optimization (2021, arXiv 2003.00295), algorithm 2. See
+``fedbus.agents.core.strategies.adaptive`` for the whole step. Here, v is a moving average:
+
+    v <- beta2 * v + (1 - beta2) * delta^2
+
+Flower's FedAdam deviates from the paper: it multiplies the learning rate of round t by
+sqrt(1 - beta2^(t + 1)) / (1 - beta1^(t + 1)). This strategy follows the paper.
+
+FedYogi: an adaptive step on the server with learning rates that change more slowly than in FedAdam.
+
+Source: Reddi et al., Adaptive Federated Optimization (2021, arXiv 2003.00295), algorithm 2. See
+``fedbus.agents.core.strategies.adaptive`` for the whole step. Here, v moves towards delta^2 by a limited amount:
+
+    v <- v - (1 - beta2) * delta^2 * sign(v - delta^2)
 """
 
 from __future__ import annotations
@@ -20,9 +44,11 @@ from collections.abc import Callable
 
 import numpy as np
 from numpy.typing import NDArray
+from pydantic import Field
 
+from fedbus.agents.core.strategies import adaptive
 from fedbus.agents.core.strategies.accumulators import RunningMean
-from fedbus.agents.core.strategies.strategy import Step
+from fedbus.agents.core.strategies.strategy import Step, Strategy
 
 Doubles = NDArray[np.float64]
 VECTORS = ("m", "v")
@@ -57,3 +83,72 @@ def adaptive_step(
         change = server_learning_rate * m[block].astype(np.float64)
         change /= np.sqrt(v[block].astype(np.float64)) + tau
         step.model[block] = step.parent[block].astype(np.float64) + change
+
+
+class FedAdagrad(Strategy[RunningMean]):
+    """Adagrad on the server, with the sum of squares as server state."""
+
+    NAME = "fedadagrad"
+    CLIPS = True
+    VECTORS = adaptive.VECTORS
+
+    server_learning_rate: float = Field(default=0.01, gt=0, le=1_000)
+    beta1: float = Field(default=0.0, ge=0, lt=1, description="momentum")
+    tau: float = Field(default=1e-3, ge=1e-12, le=1, description="smaller values make the step more adaptive")
+
+    def new_accumulator(self, parameters: int) -> RunningMean:
+        """Return an empty running mean."""
+        return RunningMean(parameters)
+
+    def step(self, mean: RunningMean, step: Step, /) -> None:
+        """Take the adaptive step."""
+        adaptive.adaptive_step(
+            mean,
+            step,
+            lambda v, square: v + square,
+            server_learning_rate=self.server_learning_rate,
+            beta1=self.beta1,
+            tau=self.tau,
+        )
+
+
+class FedAdam(Strategy[RunningMean]):
+    """Adam on the server, with both moments as server state."""
+
+    NAME = "fedadam"
+    CLIPS = True
+    VECTORS = adaptive.VECTORS
+
+    server_learning_rate: float = Field(default=0.01, gt=0, le=1_000)
+    beta1: float = Field(default=0.9, ge=0, lt=1)
+    beta2: float = Field(default=0.99, ge=0, lt=1)
+    tau: float = Field(default=1e-3, ge=1e-12, le=1, description="smaller values make the step more adaptive")
+
+    def new_accumulator(self, parameters: int) -> RunningMean:
+        """Return an empty running mean."""
+        return RunningMean(parameters)
+
+    def next_v(self, v: adaptive.Doubles, square: adaptive.Doubles) -> adaptive.Doubles:
+        """Return the next second moment from the current one and delta^2."""
+        return self.beta2 * v + (1 - self.beta2) * square
+
+    def step(self, mean: RunningMean, step: Step, /) -> None:
+        """Take the adaptive step."""
+        adaptive.adaptive_step(
+            mean,
+            step,
+            self.next_v,
+            server_learning_rate=self.server_learning_rate,
+            beta1=self.beta1,
+            tau=self.tau,
+        )
+
+
+class FedYogi(FedAdam):
+    """Yogi on the server: FedAdam with another second moment."""
+
+    NAME = "fedyogi"
+
+    def next_v(self, v: Doubles, square: Doubles) -> Doubles:
+        """Move v towards delta^2 by a limited amount."""
+        return v - (1 - self.beta2) * square * np.sign(v - square)

@@ -3,11 +3,13 @@
 The result of a floating-point matrix product depends on the CPU and the number of threads. Its last digits could decide
 which update a rule such as Krum selects. So the values of each update are rounded to integers of at most 20 bits,
 relative to its largest value. Products and sums of them are exact in float64, in any order.
+
+Sums of the rows of a block, with the same bits on every machine and for every width of the block.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import numpy as np
 from numpy.typing import NDArray
@@ -84,3 +86,24 @@ def _parts(values: NDArray[np.float32], bits: int) -> Iterator[NDArray[np.float3
     """Split the columns so that float64 represents each sum of a part's products exactly."""
     width = 1 << (_SUM_BITS - 2 * bits)
     return (values[:, start : start + width] for start in range(0, values.shape[1], width))
+
+
+def sum_of_rows(
+    rows: NDArray[np.float32] | NDArray[np.float64], factors: Iterable[float] | None = None
+) -> NDArray[np.float64]:
+    """Return the sum of each column in float64, with the rows added one after the other.
+
+    ``numpy.sum`` adds in an order that depends on the shape of the array.
+
+    Args:
+        rows: [rows, columns].
+        factors: a factor for each row; 1 by default.
+    """
+    total = np.zeros(rows.shape[1], np.float64)
+    if factors is None:
+        for row in rows:
+            total += row
+    else:
+        for row, factor in zip(rows, factors, strict=True):
+            total += row * np.float64(factor)
+    return total

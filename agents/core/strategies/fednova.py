@@ -25,8 +25,7 @@ import math
 
 import numpy as np
 
-from fedbus.agents.core.strategies.accumulators import RunningMean
-from fedbus.agents.core.strategies.scaled import ScaledParts
+from fedbus.agents.core.strategies.accumulators import RunningMean, ScaledParts
 from fedbus.agents.core.strategies.strategy import ONE_STEP, LocalWork, Parts, Step, Strategy, Vector
 
 

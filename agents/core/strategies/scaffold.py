@@ -20,8 +20,7 @@ import numpy as np
 from pydantic import Field
 
 from fedbus.agents.core.schemas.run_config import SCAFFOLD
-from fedbus.agents.core.strategies.accumulators import RunningMean
-from fedbus.agents.core.strategies.scaled import ScaledParts
+from fedbus.agents.core.strategies.accumulators import RunningMean, ScaledParts
 from fedbus.agents.core.strategies.strategy import ONE_STEP, LocalWork, Parts, Step, Strategy
 
 

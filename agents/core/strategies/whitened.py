@@ -27,7 +27,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import Field
 
-from fedbus.agents.core.learning.clipping import clip_factor, median_limit
+from fedbus.agents.core.learning.limits import clip_factor, median_limit
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.distances import distances_to, scale_of
 from fedbus.agents.core.strategies.strategy import Step, Strategy

@@ -16,8 +16,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Protocol, cast
 
+from fedbus.agents.core.learning.features import FrozenLayers, RememberedFeatures
 from fedbus.agents.core.learning.interfaces import Engine
-from fedbus.agents.core.learning.remembered_features import FrozenLayers, RememberedFeatures
 from fedbus.agents.runtime.feature_store import shared_features
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactFile, ArtifactManifest
 from fedbus.bus.errors import FedbusError

@@ -6,8 +6,7 @@ from collections import deque
 
 import numpy as np
 
-from fedbus.agents.core.learning.evaluation import details_of, evaluation_of
-from fedbus.agents.core.learning.scores import ModelScores
+from fedbus.agents.core.learning.scores import ModelScores, details_of, evaluation_of
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
 from fedbus.agents.tools.simulation.crew import Crew

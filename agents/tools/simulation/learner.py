@@ -14,15 +14,13 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.decoding import update_norm
-from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.learning.encodings import encode_state, encode_update, update_norm
+from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.interfaces import TaskType
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
-from fedbus.agents.core.learning.remembered_features import RememberedFeatures
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, TaskResult, run_task
 from fedbus.agents.core.learning.task_types import open_kind
-from fedbus.agents.core.learning.user_state import encode_state
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import TaskSpec

@@ -1,5 +1,5 @@
 /**
- * Corrects the steps of SGD on a client, with the same bits as agents/core/learning/local_steps.py: momentum, weight
+ * Corrects the steps of SGD on a client, with the same bits as agents/core/learning/local_method.py: momentum, weight
  * decay, the proximal terms of FedProx (Li et al. 2020, arXiv 1812.06127) and Ditto (Li et al. 2021, arXiv 2012.04221),
  * and the control variates of SCAFFOLD (Karimireddy et al. 2020, arXiv 1910.06378).
  *

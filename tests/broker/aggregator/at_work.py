@@ -13,8 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.learning.decoding import update_norm
-from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.learning.encodings import encode_update, update_norm
 from fedbus.agents.core.schemas.events import AGGREGATOR, Heartbeat, ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus

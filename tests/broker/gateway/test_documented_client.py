@@ -17,7 +17,7 @@ import numpy as np
 import pytest
 import websockets
 
-from fedbus.agents.core.learning.decoding import decode_update
+from fedbus.agents.core.learning.encodings import decode_update
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundStarted,

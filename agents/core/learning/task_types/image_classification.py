@@ -10,8 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import augment
-from fedbus.agents.core.learning.classification import NO_INPUTS, Classification
 from fedbus.agents.core.learning.interfaces import Batch, Copies, DecodedDataset
+from fedbus.agents.core.learning.task_type import NO_INPUTS, Classification
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts

@@ -7,9 +7,14 @@ from dataclasses import replace
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.halves import scores_of_halves
-from fedbus.agents.core.learning.ranges import range_indices
-from fedbus.agents.core.learning.scores import MAX_LOSS, Fit, ModelScores, scores_of_counts
+from fedbus.agents.core.learning.scores import (
+    MAX_LOSS,
+    Fit,
+    ModelScores,
+    range_indices,
+    scores_of_counts,
+    scores_of_halves,
+)
 from fedbus.agents.core.learning.task_types.vectors import Vectors
 from fedbus.agents.core.schemas.results import Score
 from fedbus.artifacts.model_specs import ModelFacts, QuantitySpec, VectorSpec

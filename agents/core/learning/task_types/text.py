@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.classification import Classification
 from fedbus.agents.core.learning.interfaces import DecodedDataset
+from fedbus.agents.core.learning.task_type import Classification
 from fedbus.artifacts.model_specs import ModelFacts, TextSpec
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import decode_examples

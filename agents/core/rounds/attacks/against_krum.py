@@ -11,9 +11,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
-from fedbus.agents.core.strategies.distances import squared_distances
+from fedbus.agents.core.strategies.distances import squared_distances, sum_of_rows
 from fedbus.agents.core.strategies.krum import krum_scores
-from fedbus.agents.core.strategies.rows import sum_of_rows
 
 SMALLEST_STEP = 1e-5
 """The search ends here, as in the paper, even if Krum would select an honest update."""

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import InstanceOf
 
-from fedbus.agents.core.learning.clipping import clip_factor, round_limit
+from fedbus.agents.core.learning.limits import clip_factor, round_limit
 from fedbus.agents.core.rounds.attacks.forging import forged_blocks
 from fedbus.agents.core.rounds.forked_rounds import round_since_origin
 from fedbus.agents.core.rounds.user_selection import derived_seed

@@ -15,8 +15,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.rounds.attacks.against_krum import largest_step
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
-from fedbus.agents.core.strategies.distances import squared_distances
-from fedbus.agents.core.strategies.rows import sum_of_rows
+from fedbus.agents.core.strategies.distances import squared_distances, sum_of_rows
 
 SIGN_FLIP = 1.0
 """Default factor of sign-flip, which keeps the norm of the update."""

@@ -11,7 +11,7 @@ from fedbus.agents.core.rounds.user_selection import derived_seed
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS, AttackSpec
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, RunConfig
-from fedbus.agents.core.strategies.hostile_updates import MAX_COMPARED
+from fedbus.agents.core.strategies.krum import MAX_COMPARED
 from fedbus.bus.errors import FedbusError
 
 TEXT = "text"

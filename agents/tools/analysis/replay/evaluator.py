@@ -8,8 +8,7 @@ from collections.abc import Callable
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
-from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores
+from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.core.schemas.run_dataset import RunDataset

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from fedbus.agents.core.learning.confusion import ConfusionCounts
+from fedbus.agents.core.learning.scores import ConfusionCounts
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, Select
 from fedbus.agents.core.views.user_summary import UserSummary

@@ -8,8 +8,8 @@ from typing import TypeVar
 
 import numpy as np
 
+from fedbus.agents.core.learning.encodings import decode_state
 from fedbus.agents.core.learning.scores import EvaluationDetails
-from fedbus.agents.core.learning.user_state import decode_state
 from fedbus.agents.core.rounds.task_labels import held_back
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import (

@@ -15,8 +15,7 @@ import pytest
 
 from fedbus.agents.client.trainer import EngineTrainer
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.learning.decoding import decode_update
-from fedbus.agents.core.learning.encodings import NonFiniteUpdateError
+from fedbus.agents.core.learning.encodings import NonFiniteUpdateError, decode_update
 from fedbus.agents.core.learning.task_types import TaskKindUnknownError
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec

@@ -21,7 +21,7 @@ from fedbus.agents.core.client_protocol.upload_rules import (
     validate_upload,
 )
 from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.core.learning.magnitudes import value_bound
+from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from tests.builders import config
 

@@ -20,7 +20,7 @@ from fedbus.agents.core.learning.fixed_point import (
     UpdateShapeError,
     inputs_digest,
 )
-from fedbus.agents.core.learning.magnitudes import (
+from fedbus.agents.core.learning.limits import (
     NonFiniteUpdateError,
     UpdateMagnitudeError,
     check_magnitude,

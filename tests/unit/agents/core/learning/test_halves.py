@@ -5,8 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from fedbus.agents.core.learning.halves import MIN_EXAMPLES, halves_of
-from fedbus.agents.core.learning.scores import scores
+from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of, scores
 
 
 @pytest.mark.parametrize("examples", [MIN_EXAMPLES, MIN_EXAMPLES + 1, 2_000])

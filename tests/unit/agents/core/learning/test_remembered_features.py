@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import numpy as np
 
+from fedbus.agents.core.learning.features import FrozenLayers, RememberedFeatures
 from fedbus.agents.core.learning.interfaces import Copies, Tensor
-from fedbus.agents.core.learning.remembered_features import FrozenLayers, RememberedFeatures
 from fedbus.agents.runtime.feature_store import SharedFeatures
 
 

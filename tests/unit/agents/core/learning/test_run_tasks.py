@@ -16,8 +16,7 @@ from torch import nn
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.local_method import UserVectors
-from fedbus.agents.core.learning.run_tasks import run_tasks
-from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, run_task
+from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, run_task, run_tasks
 from fedbus.agents.core.learning.task_types import open_kind
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec

@@ -12,9 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedbus.agents.core.learning.clipping import clip_factor, median_limit
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
-from fedbus.agents.core.learning.magnitudes import value_bound
+from fedbus.agents.core.learning.limits import clip_factor, median_limit, value_bound
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed
 from fedbus.agents.core.schemas.run_config import RunConfig

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.learning.magnitudes import LARGEST_VALUE
+from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.rounds.plan import PlanRound, task_spec
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings, with_defaults
 from fedbus.agents.core.schemas.events import RoundStarted

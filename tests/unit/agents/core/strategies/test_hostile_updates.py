@@ -10,9 +10,8 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.strategies import accumulators
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
-from fedbus.agents.core.strategies.bulyan import mean_near_median
 from fedbus.agents.core.strategies.distances import distances_to, squared_distances
-from fedbus.agents.core.strategies.hostile_updates import MAX_COMPARED
+from fedbus.agents.core.strategies.krum import MAX_COMPARED, mean_near_median
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import Step, StrategyFailedError
 

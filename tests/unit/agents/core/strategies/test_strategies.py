@@ -14,12 +14,10 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.learning.decoding import decode_update
-from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.learning.encodings import decode_update, encode_update
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
-from fedbus.agents.core.learning.local_method import LocalMethod, UserVectors
-from fedbus.agents.core.learning.local_steps import StepCorrection
-from fedbus.agents.core.learning.magnitudes import NonFiniteUpdateError
+from fedbus.agents.core.learning.limits import NonFiniteUpdateError
+from fedbus.agents.core.learning.local_method import LocalMethod, StepCorrection, UserVectors
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.server_update import AggregatedModel
 from fedbus.agents.core.schemas.run_config import RunConfig, TaskSpec

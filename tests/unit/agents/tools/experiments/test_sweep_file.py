@@ -14,7 +14,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.strategies import adaptive
-from fedbus.agents.core.strategies.fedadam import FedAdam
+from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.data_models import DataModels, read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError

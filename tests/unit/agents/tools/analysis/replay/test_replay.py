@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.learning.fixed_point import AggregationOverflowError
-from fedbus.agents.core.learning.magnitudes import NonFiniteUpdateError, UpdateMagnitudeError
+from fedbus.agents.core.learning.limits import NonFiniteUpdateError, UpdateMagnitudeError
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.intents import AssignTasks
 from fedbus.agents.core.rounds.plan import RunState
