@@ -22,7 +22,7 @@ from benchmarks.peers.pictures import coloured
 from benchmarks.torch_loop import load_users
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, run_tasks
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE, TaskSpec
 from fedbus.artifacts.building.build import build_artifacts
@@ -98,7 +98,7 @@ def compare(name: str, planned: Round, turns: int, threads: int) -> None:
     folder = planned.artifacts()
     manifest = load_manifest(folder)
     files = artifact_paths(manifest, folder)
-    kind = open_kind("image-classification", manifest.model)
+    kind = open_task_type("image-classification", manifest.model)
     tasks = planned.tasks(np.fromfile(files["trainable"], "<f4"))
     engine = StepEngine(manifest, files, threads=threads)
     crowd = ManyUsersEngine(manifest, files, threads=threads)

@@ -62,7 +62,7 @@ def task(size: int, folder: Path) -> Callable[[], object]:
     """Create one user's examples for the default model. Return the function that trains on them for two epochs."""
     from fedbus.agents.core.learning.augment import default_augmentation
     from fedbus.agents.core.learning.task import TaskInputs, run_task
-    from fedbus.agents.core.learning.task_types import open_kind
+    from fedbus.agents.core.learning.task_types import open_task_type
     from fedbus.agents.core.schemas.events import TaskAssigned
     from fedbus.agents.core.schemas.run_config import TaskSpec
     from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
@@ -82,7 +82,9 @@ def task(size: int, folder: Path) -> Callable[[], object]:
     )  # fmt: skip
     inputs = TaskInputs(assigned, spec, examples, np.fromfile(paths[TRAINABLE], "<f4"))
     engine = open_engine(manifest, paths)
-    return lambda: run_task(inputs, open_kind(manifest.kind, manifest.model), engine, lambda _: None, time.monotonic)
+    return lambda: run_task(
+        inputs, open_task_type(manifest.kind, manifest.model), engine, lambda _: None, time.monotonic
+    )
 
 
 KINDS = {"table": (table, TABLE_ROWS), "images": (images, IMAGES), "task": (task, EXAMPLES)}

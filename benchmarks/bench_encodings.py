@@ -19,7 +19,7 @@ from fedbus.agents.core.learning.augment import augmentation_for
 from fedbus.agents.core.learning.encodings import decode_update, encode_update
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.task import TaskInputs, run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE_DECAY, TaskSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
@@ -48,7 +48,7 @@ def run(encoding: str, rounds: int, users: int) -> Outcome:
     """Run the default task with an encoding."""
     manifest = load_manifest(DEFAULT_ARTIFACTS)
     paths = artifact_paths(manifest, DEFAULT_ARTIFACTS)
-    engine, kind = open_engine(manifest, paths), open_kind(manifest.kind, manifest.model)
+    engine, kind = open_engine(manifest, paths), open_task_type(manifest.kind, manifest.model)
     dataset, held_out = load_dataset(DEFAULT_USERS_DATA), load_dataset(DEFAULT_HELD_OUT_DATA)
     owned = partition(dataset, users, 20, "in-order", seed=0)
     model = np.fromfile(paths["trainable"], "<f4").astype(np.float32)

@@ -22,10 +22,11 @@ from benchmarks.common import report
 from fedbus.agents.core.labels.sources import simulated_labels
 from fedbus.agents.core.learning.augment import augmentation_for
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
-from fedbus.agents.core.learning.interfaces import Engine, TaskType
+from fedbus.agents.core.learning.interfaces import Engine
 from fedbus.agents.core.learning.limits import clip_factor, median_limit
 from fedbus.agents.core.learning.task import TaskInputs, run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_type import TaskType
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE, LEARNING_RATE_DECAY, AugmentationSpec, TaskSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
@@ -81,7 +82,9 @@ class Round:
 def opened() -> tuple[Engine, TaskType]:
     """Return this process's engine and task type."""
     manifest = load_manifest(DEFAULT_ARTIFACTS)
-    return open_engine(manifest, artifact_paths(manifest, DEFAULT_ARTIFACTS)), open_kind(manifest.kind, manifest.model)
+    return open_engine(manifest, artifact_paths(manifest, DEFAULT_ARTIFACTS)), open_task_type(
+        manifest.kind, manifest.model
+    )
 
 
 @functools.cache

@@ -26,7 +26,7 @@ from rich.table import Table
 from benchmarks.bench_split import vit_base_artifacts
 from benchmarks.common import OUT, report, write
 from benchmarks.steps.browser import tab
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.data.dataset import load_dataset
@@ -188,7 +188,7 @@ def main() -> None:
     for mode in ("head", "last-1"):
         directory = default_artifacts(mode)
         manifest = load_manifest(directory)
-        inputs = open_kind(manifest.kind, manifest.model).inputs(images)
+        inputs = open_task_type(manifest.kind, manifest.model).inputs(images)
         measure(f"default-{mode}", directory, inputs, arguments.threads)
     if arguments.large:
         directory = vit_base_artifacts("head")

@@ -20,7 +20,7 @@ from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
 from fedbus.agents.core.learning.selection import account
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, encode_upload, run_task
-from fedbus.agents.core.learning.task_types import check_kind, open_kind
+from fedbus.agents.core.learning.task_types import check_task_type, open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
 from fedbus.agents.core.schemas.run_config import TaskSpec
@@ -124,9 +124,9 @@ class EngineTrainer:
         """Train a task, see ``Trainer.run``."""
         began = time.monotonic()
         spec = await self._spec(task)
-        check_kind(spec.kind)
+        check_task_type(spec.kind)
         manifest, engine = await self._open(spec)
-        kind = open_kind(spec.kind, manifest.model)
+        kind = open_task_type(spec.kind, manifest.model)
         examples, _ = kind.decode(await self._objects.get(task.shard))
         content = await self._objects.get(spec.base_model)
         if len(content) % 4:

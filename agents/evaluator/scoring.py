@@ -9,8 +9,9 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.interfaces import Engine, TaskType, Tensor
+from fedbus.agents.core.learning.interfaces import Engine, Tensor
 from fedbus.agents.core.learning.scores import ModelScores
+from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.rounds.attacks.backdoor import with_patch
 
 BATCH_VALUES = 1 << 17

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
-from fedbus.agents.core.learning.task_types import TaskKindUnknownError, open_kind
+from fedbus.agents.core.learning.task_types import TaskTypeUnknownError, open_task_type
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.metric import metric_in
@@ -165,9 +165,9 @@ class Evaluator:
         except ValidationError as error:
             raise EvaluationError(f"the run's manifest or dataset is malformed: {describe_error(error)}") from None
         try:
-            kind = open_kind(started.config.kind, manifest.model)
+            kind = open_task_type(started.config.kind, manifest.model)
             choice = choose(offered=manifest.offered)
-        except (TaskKindUnknownError, EngineUnavailableError) as error:
+        except (TaskTypeUnknownError, EngineUnavailableError) as error:
             raise EvaluationError(error.message, hint=error.hint) from None
         examples, labels = kind.decode(await self._bus.objects.get(dataset.held_out))
         if labels is None or not len(labels) or not 0 <= labels.min() <= labels.max() < len(manifest.model.classes):

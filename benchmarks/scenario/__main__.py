@@ -24,7 +24,7 @@ from numpy.typing import NDArray
 import fedbus
 from benchmarks.common import OUT
 from benchmarks.scenario.photos import write_photos
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.labeller.label_dataset import label_dataset
@@ -45,7 +45,7 @@ class Judge:
     def __init__(self, artifacts: Path, data: Path, settings: LabellerSettings) -> None:
         asyncio.run(label_dataset(data, LABELLING, settings, drop_unlabelled=True))
         manifest, dataset = load_manifest(artifacts, verify=False), load_dataset(data)
-        paths, kind = artifact_paths(manifest, artifacts), open_kind(manifest.kind, manifest.model)
+        paths, kind = artifact_paths(manifest, artifacts), open_task_type(manifest.kind, manifest.model)
         engine = open_remembering(manifest, paths, choice=choose(offered=manifest.offered), threads=2)
         classes = manifest.model.classes
         self._scorer = HeldOutScorer(engine, kind, dataset.examples, dataset.labels, classes=classes)

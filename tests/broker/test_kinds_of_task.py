@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.learning.task_types import TaskKindUnknownError
+from fedbus.agents.core.learning.task_types import TaskTypeUnknownError
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, start_run
 from fedbus.bus.client import Bus
@@ -18,7 +18,7 @@ from tests.small_data import sources
 
 
 async def test_a_run_of_an_unknown_kind_is_refused(bus: Bus, unique_run: str):
-    with pytest.raises(TaskKindUnknownError, match="poetry"):
+    with pytest.raises(TaskTypeUnknownError, match="poetry"):
         await start_run(bus, unique_run, config(users=2).model_copy(update={"kind": "poetry"}), sources())
     assert await bus.find(events_of_type("run.started", unique_run)) is None
 

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.runtime.engines import choose, open_engine
@@ -121,7 +121,7 @@ class RecordingEngine:
 
     def __init__(self, artifacts: Path, name: str | None = None) -> None:
         manifest = load_manifest(artifacts)
-        self.kind = open_kind(manifest.kind, manifest.model)
+        self.kind = open_task_type(manifest.kind, manifest.model)
         self.batches: list[str] = []
         self._trainer = open_engine(
             manifest, artifact_paths(manifest, artifacts), choice=choose(name, manifest.offered)

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from playwright.async_api import Browser
 
 from fedbus.agents.core.learning.task import run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.engines import engines
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ReducedAs, load_manifest
@@ -74,7 +74,7 @@ def by_torch(case: Case) -> tuple[list[int], NDArray[np.float32]]:
     """Return torch's predictions and update."""
     manifest, rate = load_manifest(case.artifacts), case.recorded.spec.learning_rate
     engine = TorchEngine(manifest, case.module, lambda tensors: DecoupledSgd(tensors, rate, 0.0))
-    kind = open_kind(manifest.kind, manifest.model)
+    kind = open_task_type(manifest.kind, manifest.model)
     result = run_task(case.recorded.inputs, kind, engine, lambda done: None, time.monotonic)
     return list(result.metrics.predictions), result.delta
 

@@ -11,7 +11,7 @@ import pytest
 from playwright.async_api import Browser
 
 from fedbus.agents.core.learning.task import run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.artifacts.building.training_graphs import build_optimizer
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.sources.image_classifier import load_base
@@ -23,7 +23,7 @@ from tests.unit.artifacts.optimizers import DecoupledSgd, OrtAdamW
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
 MODEL = load_manifest(ARTIFACTS)
-KIND = open_kind(MODEL.kind, MODEL.model)
+KIND = open_task_type(MODEL.kind, MODEL.model)
 Kind = Literal["sgd", "adamw"]
 SETTINGS: list[tuple[float, float, float | None]] = [(0.01, 0.0, None), (0.03, 0.0, None), (0.03, 0.5, 0.2)]
 """Learning rate (divided by 10 for AdamW), weight decay and clip norm."""

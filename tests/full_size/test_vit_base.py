@@ -20,7 +20,7 @@ from PIL import Image
 
 from fedbus.agents.core.learning.encodings import decode_update
 from fedbus.agents.core.learning.task import TaskInputs, run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.engines.ort_training import NativeTrainer
@@ -161,7 +161,7 @@ def test_from_a_folder_of_pictures_to_a_run_in_chromium(
     updates = [data for data in payloads if isinstance(data, UpdateSubmitted)]
     manifest = load_manifest(artifacts)
     trainer = NativeTrainer(manifest, artifact_paths(manifest, artifacts), threads=2)
-    kind = open_kind(manifest.kind, manifest.model)
+    kind = open_task_type(manifest.kind, manifest.model)
     images = load_dataset(users).images
     assert len(updates) == 2
     for number, update in enumerate(sorted(updates, key=lambda update: update.user)):

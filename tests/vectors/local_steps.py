@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.local_method import UserVectors, personal_parameters
 from fedbus.agents.core.learning.task import TaskInputs, run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.manifest import TrainableTensor
@@ -129,7 +129,7 @@ def _case(
         personal=personal_parameters(TENSORS, spec.personal),
     )
     steps = 3 * (own_epochs or epochs)
-    targets, kind = draw(steps, PARAMETERS), open_kind("vectors", MODEL)
+    targets, kind = draw(steps, PARAMETERS), open_task_type("vectors", MODEL)
     engine, shard = EngineWithTargets(targets), encode_examples(examples)
     inputs = TaskInputs(task, spec, kind.decode(shard).examples, base, vectors=vectors)
     result = run_task(inputs, kind, engine, lambda progress: None, itertools.count().__next__)

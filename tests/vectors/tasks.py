@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
@@ -105,7 +105,7 @@ def _case(
     )
     engine, progress = RecordingEngine(outputs), list[TaskProgress]()
     shard, base = encode_examples(examples), np.zeros(3, np.float32)
-    task_type = open_kind(kind, model)
+    task_type = open_task_type(kind, model)
     inputs = TaskInputs(task, spec, task_type.decode(shard).examples, base)
     metrics = run_task(inputs, task_type, engine, progress.append, itertools.count().__next__).metrics
     return {

@@ -1,4 +1,4 @@
-"""The encodings of updates as bytes.
+"""Encode updates and the states of users as bytes, and decode them.
 
 An update is the delta ``trained - base`` of the trainable parameters: ``n`` float32 values in the order in which the
 model's manifest lists the parameters. All numbers are little-endian. There is no header, because the round defines
@@ -19,11 +19,9 @@ model's manifest lists the parameters. All numbers are little-endian. There is n
     same magnitude, those with the lowest indices are kept. The bytes are ``k`` uint32 indices in strictly ascending
     order, then their ``k`` float32 values. All other values decode to 0. Size ``8 * k``.
 
-Decode and validate updates part by part, so that large ones need little memory. ``encodings.py`` has the formats.
+Updates are decoded and validated part by part, so that large ones need little memory.
 
-The bytes of a user's state: raw little-endian float32, a value for each trainable parameter of the model.
-
-A client uploads the encoded update and then the new state, as one sequence of bytes.
+If the run keeps a state for each user, a client uploads it after the update, as ``n`` float32.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The inputs of the trainable layers for a user's examples, computed once or for each batch.
+"""Compute the features of a user's examples, which are the inputs of the trainable layers.
 
-Remember what the frozen layers of a model return, because the same examples come again in every round.
+The results of frozen layers are remembered, because the same examples come again in every round.
 """
 
 from __future__ import annotations
@@ -11,7 +11,8 @@ from typing import NamedTuple, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.interfaces import Batch, Copies, Engine, TaskType, Tensor
+from fedbus.agents.core.learning.interfaces import Batch, Copies, Engine, Predictor, Tensor
+from fedbus.agents.core.learning.task_type import TaskType
 
 
 class FeatureStore(Protocol):
@@ -79,16 +80,6 @@ _KEPT_VALUES = 1 << 24
 """Largest number of values in the model's inputs of a user that are kept during a task: 64 MB as float32."""
 
 
-class Predictor(Protocol):
-    """The part of an engine that predicts. See ``Engine``."""
-
-    def features(self, inputs: Tensor, /) -> Tensor:
-        """Return the inputs [n, ...] of the trainable layers for the model's inputs [n, ...]."""
-
-    def predict(self, features: Tensor, /) -> NDArray[np.float32]:
-        """Return the model's outputs, float32 [n, ...], for features [n, ...]."""
-
-
 class UserFeatures:
     """The inputs of the trainable layers for a user's examples.
 
@@ -97,11 +88,11 @@ class UserFeatures:
     when it is needed.
     """
 
-    def __init__(self, kind: TaskType, engine: Predictor, examples: Tensor) -> None:
-        self._kind, self._engine, self._examples = kind, engine, examples
+    def __init__(self, task_type: TaskType, engine: Predictor, examples: Tensor) -> None:
+        self._task_type, self._engine, self._examples = task_type, engine, examples
         self.count = len(examples)
         size = max(1, _KEPT_VALUES // examples[0].size) if len(examples) else 1
-        parts = (kind.inputs(examples[at : at + size]) for at in range(0, len(examples), size))
+        parts = (task_type.inputs(examples[at : at + size]) for at in range(0, len(examples), size))
         first = next(parts, np.zeros(0, np.float32))
         computed = engine.features(first) if len(examples) else first
         # An engine returns its argument if the model has no frozen layers.
@@ -111,7 +102,7 @@ class UserFeatures:
 
     def at(self, indices: NDArray[np.int64] | slice) -> Tensor:
         """Return the features of the examples at the indices."""
-        return self._kept[indices] if self.are_kept else self._kind.inputs(self._examples[indices])
+        return self._kept[indices] if self.are_kept else self._task_type.inputs(self._examples[indices])
 
     def of(self, batch: Batch) -> Tensor:
         """Return the features of a batch: those of the user's own examples, then those of the augmented copies."""

@@ -1,37 +1,23 @@
-"""The interfaces of engines and task types, on which training and evaluation are built.
+"""The interface of engines, and the batches that they train on.
 
-An engine runs and trains a model, and handles only tensors. A task type defines what the tensors mean: how a user's
-dataset is decoded, what the model's outputs predict, and what to train on. Neither depends on the other.
+An engine runs and trains a model, and handles only tensors. ``TaskType`` defines what the tensors mean.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.scores import ModelScores
-from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import TaskSpec
-
 Tensor = NDArray[Any]
 """An array whose type and shape depend on the model and the task type. The first axis is that of the examples."""
 
 
-class Engine(Protocol):
-    """One trainable copy of the model. It need not be thread-safe.
-
-    All methods raise ``FedbusError`` for arguments that do not fit the model.
-    """
-
-    def begin(self, base: NDArray[np.float32], learning_rate: float | None, /) -> None:
-        """Set the trainable parameters, float32 [n], and reset the optimizer.
-
-        ``learning_rate`` applies to all steps until the next ``begin``. It is None if the engine will only predict.
-        """
+class Predictor(Protocol):
+    """The part of an engine that predicts."""
 
     def features(self, inputs: Tensor, /) -> Tensor:
         """Return the inputs [n, ...] of the trainable layers for the model's inputs [n, ...].
@@ -42,18 +28,28 @@ class Engine(Protocol):
     def predict(self, features: Tensor, /) -> NDArray[np.float32]:
         """Return the model's outputs, float32 [n, ...], for features [n, ...]."""
 
+
+class Trainer(Protocol):
+    """The part of an engine that trains."""
+
     def train_step(self, features: Tensor, targets: Tensor, /) -> float:
         """Take one optimizer step on a batch, and return the batch's mean loss before the step."""
 
     def parameters(self) -> NDArray[np.float32]:
-        """Return a copy of the trainable parameters, float32 [n]."""
+        """Return the trainable parameters, float32 [n]. Later steps do not change this array."""
 
 
-class DecodedDataset(NamedTuple):
-    """One user's dataset, or the held-out dataset: examples [n, ...], and labels int64 [n] if there are any."""
+class Engine(Predictor, Trainer, Protocol):
+    """One trainable copy of the model. It need not be thread-safe.
 
-    examples: Tensor
-    labels: NDArray[np.int64] | None
+    All methods raise ``FedbusError`` for arguments that do not fit the model.
+    """
+
+    def begin(self, base: NDArray[np.float32], learning_rate: float | None, /) -> None:
+        """Set the trainable parameters, float32 [n], and reset the optimizer.
+
+        ``learning_rate`` applies to all steps until the next ``begin``. It is None if the engine will only predict.
+        """
 
 
 class Copies(NamedTuple):
@@ -82,44 +78,3 @@ class Batch:
     made: Tensor | Copies
     targets: Tensor
     is_repetition: bool = False
-
-
-class TaskType(Protocol):
-    """The meaning of a model's inputs and outputs for one type of task. The methods have no side effects."""
-
-    @property
-    def at_once(self) -> int:
-        """How many examples to predict at a time, at least 1. It limits the memory for their outputs."""
-
-    def decode(self, dataset: bytes, /) -> DecodedDataset:
-        """Decode the dataset of a user or the held-out dataset.
-
-        Raises:
-            FedbusError: the bytes are not a dataset of this task type.
-        """
-
-    def inputs(self, examples: Tensor, /) -> Tensor:
-        """Convert examples [n, ...] to the model's inputs [n, ...]."""
-
-    def output_slice(self, outputs: NDArray[np.float32], /) -> NDArray[np.float32]:
-        """Return the slice [n, ...] of the outputs that the methods below need. They also accept all outputs."""
-
-    def predictions(self, outputs: NDArray[np.float32], /) -> NDArray[np.int64]:
-        """Return the label, int64 [n], that each of the outputs [n, ...] predicts."""
-
-    def batches(
-        self, examples: Tensor, chosen: Sequence[int], task: TaskAssigned, spec: TaskSpec, /
-    ) -> Iterator[Batch]:
-        """Yield the batches of one epoch.
-
-        Args:
-            chosen: the indices of the examples to train on. All have labels.
-            task: the user's labels, and the seed for random choices.
-            spec: the settings of the round's tasks, such as the batch size.
-        """
-
-    def losses(self, outputs: NDArray[np.float32], labels: NDArray[np.int64], /) -> NDArray[np.float64]:
-        """Return each example's loss, float64 [n], always finite and without regularisation such as label smoothing."""
-
-    def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64], /) -> ModelScores:
-        """Return the scores of outputs [n, ...] for labels [n], n >= 1, and with enough examples those of each half."""

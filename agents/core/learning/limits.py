@@ -1,9 +1,7 @@
-"""Limits on the values of updates, so that the sum of a round's updates cannot overflow.
-
-Clipping of updates to a multiple of the median L2 norm of their round.
+"""Limits on updates: on the magnitude of each value, so that a round's sum cannot overflow, and on their L2 norm.
 
 Source of the clipping: McMahan et al., Learning Differentially Private Recurrent Language Models (2018), without its
-noise. Operators need not choose an absolute limit, because it is derived from the norms of the round itself. Andrew et
+noise. Operators need not choose an absolute limit, because it can be a multiple of the round's median norm. Andrew et
 al., Differentially Private Learning with Adaptive Clipping (2021, arXiv 1905.03871), use a quantile of the norms
 likewise.
 """

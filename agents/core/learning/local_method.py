@@ -1,25 +1,23 @@
-"""How the methods of a run change one task: where it begins, how it steps, and which state its user keeps.
+"""Apply the methods of a run to one task: where it begins, how it steps, and which state its user keeps.
+
+An engine only takes plain SGD steps. Momentum, weight decay, proximal terms and control variates change the parameters
+before the next step, so they work with every engine. ``browser_client/src/training/local_steps.ts`` computes the same
+bits: all vectors are float32, and each operation is rounded to float32. A factor is computed in double precision and
+then rounded once.
 
 The state is a float32 vector with a value for each trainable parameter: the user's control variate (SCAFFOLD) or their
 personal model. A user without a state has not finished a task yet.
-
-Correct a client's parameters after each SGD step: momentum, weight decay, proximal terms and control variates.
-
-An engine only takes plain SGD steps. Methods that need another step change the parameters before the next one, so they
-work with every engine. ``browser_client/src/training/local_steps.ts`` computes the same bits: all vectors are float32,
-and each operation is rounded to float32. A factor is computed in double precision and then rounded once.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.interfaces import Engine, Tensor
+from fedbus.agents.core.learning.interfaces import Engine, Tensor, Trainer
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.manifest import TrainableTensor
 
@@ -55,16 +53,6 @@ class StepCorrection:
             step += self._momentum * self._velocity
             self._velocity = step
         return before - (step if self._shift is None else step + self._shift)
-
-
-class Trainer(Protocol):
-    """Takes steps, and has the parameters after them."""
-
-    def train_step(self, features: Tensor, targets: Tensor, /) -> float:
-        """Take one optimizer step on a batch, and return the batch's mean loss before the step."""
-
-    def parameters(self) -> Vector:
-        """Return the trainable parameters, float32 [n]."""
 
 
 class CorrectedEngine:

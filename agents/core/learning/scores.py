@@ -1,18 +1,7 @@
-"""Scores of a model. For a classifier, they are accuracy, cross-entropy, accuracy per class and confusion matrix.
+"""Compute the scores of a model on labelled examples, and convert them to the event ``model.evaluated`` and back.
 
-The JSON form of confusion matrices: all rows for few classes, otherwise a sparse list of cells.
-
-Divide the held-out examples into two halves: one to select the best round, and one to measure its model.
-
-A model that was selected as the best on some examples has a better score on them than on new ones. So the score of the
-best round comes from examples that took no part in the selection.
-
-Group the levels of a quantity into a few ranges, for the table of true and estimated values in an evaluation.
-
-Convert scores to the event ``model.evaluated`` and back.
-
-The event has only the scores of all examples. The results by class are in a stored object, the details, to which it
-refers.
+For a classifier, the scores are accuracy, cross-entropy, accuracy per class and confusion matrix. The event has only
+the scores of all examples. The results by class are in a stored object, the details, to which it refers.
 
 An evaluation compares a round's model with the run's base model. The base model is evaluated as round 0. The later
 evaluations of the run contain its scores again.
@@ -83,7 +72,10 @@ Indices = NDArray[np.int64]
 def halves_of(examples: int) -> tuple[Indices, Indices] | None:
     """Return the indices of both halves, or None if there are too few examples.
 
-    They depend only on the number of examples, so that all runs with the same held-out examples have the same halves.
+    One half selects the best round, and the other measures its model. A model that was selected as the best on some
+    examples has a better score on them than on new ones.
+
+    The halves depend only on the number of examples, so all runs with the same held-out examples share them.
     """
     if examples < MIN_EXAMPLES:
         return None
@@ -113,7 +105,10 @@ _DIGITS = (3, 5, 9)
 
 @cache
 def ranges_of(levels: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the names of the ranges in ascending order, such as "25 to 48". A range with one level has its name."""
+    """Group the levels of a quantity into a few ranges, and return their names in ascending order, such as "25 to 48".
+
+    A range with one level has its name. The ranges are the classes in an evaluation's confusion matrix.
+    """
     parts = np.array_split(np.array(levels), min(MAX_RANGES, len(levels)))
     names: list[str] = []
     for digits in _DIGITS:
@@ -227,12 +222,12 @@ def scores(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScore
 
 def scores_of_counts(confusion: Sequence[Sequence[int]], loss: float, fit: Fit | None = None) -> ModelScores:
     """Return the scores for a confusion matrix ``[true][predicted]`` and a mean loss, and for a quantity its fit."""
-    images = [sum(row) for row in confusion]
+    counts = [sum(row) for row in confusion]
     return ModelScores(
         ClassScores(
             per_class=tuple(
                 row[at] / count if count else None
-                for at, (row, count) in enumerate(zip(confusion, images, strict=True))
+                for at, (row, count) in enumerate(zip(confusion, counts, strict=True))
             ),
             confusion=tuple(tuple(row) for row in confusion),
         ),

@@ -1,10 +1,7 @@
 """A client's task: predict all examples, train on the selected ones, and return the delta of the parameters.
 
 The browser client implements the same steps, so that all engines train on the same batches in the same order.
-
-Train the tasks of many users at once, for simulations.
-
-The results equal those of ``run_task`` except for rounding.
+Simulations train the tasks of many users at once (``run_tasks``), with the same results except for rounding.
 """
 
 from __future__ import annotations
@@ -20,8 +17,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import encode_state, encode_update
-from fedbus.agents.core.learning.features import Predictor, UserFeatures
-from fedbus.agents.core.learning.interfaces import Batch, Engine, TaskType, Tensor
+from fedbus.agents.core.learning.features import UserFeatures
+from fedbus.agents.core.learning.interfaces import Batch, Engine, Predictor, Tensor
 from fedbus.agents.core.learning.local_method import (
     NO_VECTORS,
     LocalMethod,
@@ -30,6 +27,7 @@ from fedbus.agents.core.learning.local_method import (
     corrects_steps,
 )
 from fedbus.agents.core.learning.selection import choose
+from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import MAX_LOSSES, UpdateMetrics
 from fedbus.agents.core.schemas.run_config import TaskSpec
@@ -111,7 +109,7 @@ class TaskInputs:
 
 def run_task(
     inputs: TaskInputs,
-    kind: TaskType,
+    task_type: TaskType,
     engine: Engine,
     progress: Callable[[TaskProgress], None],
     clock: Callable[[], float],
@@ -123,7 +121,7 @@ def run_task(
 
     Args:
         inputs: the labels, settings, examples and base parameters.
-        kind: the task type.
+        task_type: the task type.
         engine: the model.
         progress: called after the prediction and after each step. An exception from it aborts the task.
         clock: returns a time in seconds, such as ``time.monotonic``.
@@ -134,24 +132,24 @@ def run_task(
     """
     started, method = clock(), LocalMethod(inputs.spec, inputs.base, inputs.vectors)
     engine.begin(method.start, inputs.spec.learning_rate)
-    (predicted,) = predict_tasks([inputs], kind, engine)
+    (predicted,) = predict_tasks([inputs], task_type, engine)
     count, predicted_at = len(inputs.examples), clock()
     progress(TaskProgress("predict", count, predicted.mismatched))
     trainer = method.trainer(engine)
     losses: list[float] = []
     trained = 0
-    for features, targets, counted in training_steps(inputs, predicted, kind):
+    for features, targets, counted in _training_steps(inputs, predicted, task_type):
         losses.append(trainer.train_step(features, targets))
         trained += counted
         progress(TaskProgress("train", count, predicted.mismatched, trained, _finite_or_none(losses[-1])))
     delta, state = method.result(trainer.parameters() if losses else method.start, len(losses))
     train_s = clock() - predicted_at
     if inputs.spec.ditto:
-        again = islice(training_steps(replace(inputs, is_over=_never), predicted, kind), len(losses))
+        again = islice(_training_steps(replace(inputs, is_over=_never), predicted, task_type), len(losses))
         latest = TaskProgress("train", count, predicted.mismatched, trained)
         steps = ((features, targets) for features, targets, _ in _reporting(again, lambda: progress(latest)))
         state = method.train_personal_model(engine, steps)
-    result = summarize(inputs, predicted, delta, losses, trained, predicted_at - started, train_s)
+    result = _summarize(inputs, predicted, delta, losses, trained, predicted_at - started, train_s)
     return result if state is None else replace(result, state=state)
 
 
@@ -189,7 +187,7 @@ class Predicted:
     chosen: list[int]
 
 
-def predict_tasks(tasks: Sequence[TaskInputs], kind: TaskType, engine: Predictor) -> list[Predicted]:
+def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Predictor) -> list[Predicted]:
     """Predict all examples of each user, and choose those to train on.
 
     Raises:
@@ -201,8 +199,8 @@ def predict_tasks(tasks: Sequence[TaskInputs], kind: TaskType, engine: Predictor
                 f"the task has {len(task.task.labels)} labels, but the examples are {task.examples.dtype} "
                 f"{task.examples.shape}"
             )
-    features = [UserFeatures(kind, engine, task.examples) for task in tasks]
-    labels = np.concatenate([np.zeros(0, np.int64), *_predictions(kind, engine, features)])
+    features = [UserFeatures(task_type, engine, task.examples) for task in tasks]
+    labels = np.concatenate([np.zeros(0, np.int64), *_predictions(task_type, engine, features)])
     ends = np.cumsum([len(task.examples) for task in tasks])
     return [
         Predicted(
@@ -223,7 +221,7 @@ class Step(NamedTuple):
     counted: int
 
 
-def training_steps(inputs: TaskInputs, predicted: Predicted, kind: TaskType) -> Iterator[Step]:
+def _training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskType) -> Iterator[Step]:
     """Yield the training steps of a user, in all epochs or until the task is over.
 
     The caller takes each step before it asks for the next one.
@@ -231,7 +229,7 @@ def training_steps(inputs: TaskInputs, predicted: Predicted, kind: TaskType) -> 
     if not predicted.chosen:
         return
     trained = 0
-    batches = partial(kind.batches, inputs.examples, predicted.chosen, inputs.task, inputs.spec)
+    batches = partial(task_type.batches, inputs.examples, predicted.chosen, inputs.task, inputs.spec)
     for step in _steps(predicted.features, batches, inputs.epochs):
         yield step
         trained += step.counted
@@ -239,7 +237,7 @@ def training_steps(inputs: TaskInputs, predicted: Predicted, kind: TaskType) -> 
             return
 
 
-def summarize(
+def _summarize(
     inputs: TaskInputs,
     predicted: Predicted,
     delta: NDArray[np.float32],
@@ -271,19 +269,21 @@ def summarize(
     return TaskResult(delta.astype(np.float32, copy=False), metrics)
 
 
-def _predictions(kind: TaskType, engine: Predictor, users: Sequence[UserFeatures]) -> Iterator[NDArray[np.int64]]:
+def _predictions(task_type: TaskType, engine: Predictor, users: Sequence[UserFeatures]) -> Iterator[NDArray[np.int64]]:
     """Yield the predicted labels of all users' examples in order, for several users at a time if they have few."""
     parts, count = list[Tensor](), 0
     for features in users:
-        for at in range(0, features.count, kind.at_once):
-            part = features.at(slice(at, at + kind.at_once))
-            if parts and (count + len(part) > kind.at_once or (count + len(part)) * part[0].size > _PREDICTED_VALUES):
-                yield kind.predictions(engine.predict(np.concatenate(parts)))
+        for at in range(0, features.count, task_type.at_once):
+            part = features.at(slice(at, at + task_type.at_once))
+            if parts and (
+                count + len(part) > task_type.at_once or (count + len(part)) * part[0].size > _PREDICTED_VALUES
+            ):
+                yield task_type.predictions(engine.predict(np.concatenate(parts)))
                 parts, count = [], 0
             parts.append(part)
             count += len(part)
     if parts:
-        yield kind.predictions(engine.predict(np.concatenate(parts) if len(parts) > 1 else parts[0]))
+        yield task_type.predictions(engine.predict(np.concatenate(parts) if len(parts) > 1 else parts[0]))
 
 
 def spread(values: Sequence[T], most: int) -> list[T]:
@@ -322,20 +322,17 @@ _GROUP_VALUES = 1 << 25
 """Largest number of values in the model's inputs of all users that are trained one after the other: 128 MB."""
 
 
-class CrowdEngine(Protocol):
-    """A model, and a trainable copy of it for each of several users. It need not be thread-safe."""
+class CrowdEngine(Predictor, Protocol):
+    """A model, and a trainable copy of it for each of several users. It need not be thread-safe.
+
+    It predicts with the parameters that all users start from.
+    """
 
     def most_users(self, batch: int, /) -> int:
         """Return how many users to train at once, with batches of this size. At least 1."""
 
     def begin(self, base: NDArray[np.float32], learning_rate: float | None, users: int, /) -> None:
         """Set the trainable parameters of all users, float32 [n], and reset their optimizers."""
-
-    def features(self, inputs: Tensor, /) -> Tensor:
-        """Return the inputs [n, ...] of the trainable layers for the model's inputs [n, ...]."""
-
-    def predict(self, features: Tensor, /) -> NDArray[np.float32]:
-        """Return the outputs [n, ...] of the model that all users start from, for features [n, ...]."""
 
     def train_step(
         self, users: Sequence[int], features: Sequence[Tensor], targets: Sequence[Tensor], /
@@ -350,7 +347,7 @@ class CrowdEngine(Protocol):
 
 
 def run_tasks(
-    tasks: Sequence[TaskInputs], kind: TaskType, engine: CrowdEngine, clock: Callable[[], float]
+    tasks: Sequence[TaskInputs], task_type: TaskType, engine: CrowdEngine, clock: Callable[[], float]
 ) -> list[TaskResult]:
     """Do the work of ``run_task`` for several users of a round, and return their results in the same order.
 
@@ -358,7 +355,7 @@ def run_tasks(
 
     Args:
         tasks: the tasks. They have the same settings and base parameters.
-        kind: the task type.
+        task_type: the task type.
         engine: the model.
         clock: returns a time in seconds, such as ``time.monotonic``.
 
@@ -371,7 +368,7 @@ def run_tasks(
         raise TaskInputError("the tasks have different settings or base models, so they cannot be trained together")
     if tasks and tasks[0].spec.has_personal_models:
         raise TaskInputError("users with personal models cannot be trained together", hint="call run_task for each")
-    return [result for group in _groups(tasks) for result in _run_group(group, kind, engine, clock)]
+    return [result for group in _groups(tasks) for result in _run_group(group, task_type, engine, clock)]
 
 
 def _groups(tasks: Sequence[TaskInputs]) -> Iterator[list[TaskInputs]]:
@@ -388,11 +385,11 @@ def _groups(tasks: Sequence[TaskInputs]) -> Iterator[list[TaskInputs]]:
 
 
 def _run_group(
-    tasks: Sequence[TaskInputs], kind: TaskType, engine: CrowdEngine, clock: Callable[[], float]
+    tasks: Sequence[TaskInputs], task_type: TaskType, engine: CrowdEngine, clock: Callable[[], float]
 ) -> list[TaskResult]:
     spec, base, started = tasks[0].spec, tasks[0].base, clock()
     engine.begin(base, spec.learning_rate, 0)
-    predicted = predict_tasks(tasks, kind, engine)
+    predicted = predict_tasks(tasks, task_type, engine)
     predict_s = (clock() - started) / len(tasks)
     # Users with similar numbers of steps are trained together.
     order = sorted(range(len(tasks)), key=lambda place: -len(predicted[place].chosen))
@@ -403,17 +400,22 @@ def _run_group(
         places, order = order[:at_once], order[at_once:]
         began = clock()
         methods = [LocalMethod(spec, base, tasks[place].vectors) for place in places]
-        ends, losses, trained = _train([(tasks[place], predicted[place]) for place in places], methods, kind, engine)
+        ends, losses, trained = _train(
+            [(tasks[place], predicted[place]) for place in places], methods, task_type, engine
+        )
         train_s = (clock() - began) / len(places)
         for at, place in enumerate(places):
             delta, state = methods[at].result(ends[at], len(losses[at]))
-            result = summarize(tasks[place], predicted[place], delta, losses[at], trained[at], predict_s, train_s)
+            result = _summarize(tasks[place], predicted[place], delta, losses[at], trained[at], predict_s, train_s)
             results[place] = replace(result, state=state)
     return [results[place] for place in range(len(tasks))]
 
 
 def _train(
-    users: Sequence[tuple[TaskInputs, Predicted]], methods: Sequence[LocalMethod], kind: TaskType, engine: CrowdEngine
+    users: Sequence[tuple[TaskInputs, Predicted]],
+    methods: Sequence[LocalMethod],
+    task_type: TaskType,
+    engine: CrowdEngine,
 ) -> tuple[NDArray[np.float32], list[list[float]], list[int]]:
     """Train users together. Return their parameters, float32 [users, n], losses and numbers of trained examples."""
     spec, base = users[0][0].spec, users[0][0].base
@@ -424,7 +426,7 @@ def _train(
     if corrects_steps(spec):
         drifts = [method.drift for method in methods if method.drift is not None]
         correction = StepCorrection(spec, spec.proximal, base, np.stack(drifts) if drifts else None)
-    steps = {at: training_steps(task, predicted, kind) for at, (task, predicted) in enumerate(users)}
+    steps = {at: _training_steps(task, predicted, task_type) for at, (task, predicted) in enumerate(users)}
     while steps:
         batches = {at: batch for at, batches in steps.items() if (batch := next(batches, None)) is not None}
         steps = {at: steps[at] for at in batches}

@@ -1,8 +1,14 @@
-"""The base class of all task types whose labels are classes."""
+"""The base class of task types, such as image classification or next-token prediction.
+
+A task type defines what a model's tensors mean: how a user's dataset is decoded, what the outputs predict, and what to
+train on. It does not depend on the engine that runs the model.
+"""
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -22,20 +28,43 @@ NO_INPUTS = np.zeros(0, np.float32)
 """The inputs for augmented copies (``Batch.made``) in a batch that has no copies."""
 
 
-class Classification:
-    """Computes predictions, losses and scores from logits, and splits examples into batches.
+class DecodedDataset(NamedTuple):
+    """One user's dataset, or the held-out dataset: examples [n, ...], and labels int64 [n] if there are any."""
 
-    Outputs are logits [n, classes], unless a subclass overrides ``logits``.
+    examples: Tensor
+    labels: NDArray[np.int64] | None
+
+
+class TaskType(ABC):
+    """The meaning of a model's inputs and outputs. The methods have no side effects.
+
+    Their defaults are for classifiers, whose outputs are logits [n, classes]. The constructor of a subclass takes the
+    model's description (``ModelFacts``), and raises UserDatasetError if the model is for another task type.
 
     Args:
-        logits: the number of outputs for one example.
+        outputs: the number of outputs for one example.
+
+    Attributes:
+        at_once: how many examples to predict at a time, at least 1. It limits the memory for their outputs.
     """
 
-    def __init__(self, logits: int) -> None:
-        self.at_once = max(1, OUTPUT_VALUES // logits)
+    def __init__(self, outputs: int) -> None:
+        self.at_once = max(1, OUTPUT_VALUES // outputs)
+
+    @abstractmethod
+    def decode(self, dataset: bytes) -> DecodedDataset:
+        """Decode the dataset of a user or the held-out dataset.
+
+        Raises:
+            UserDatasetError: the bytes are not a dataset of this task type, or its examples do not fit the model.
+        """
+
+    def inputs(self, examples: Tensor) -> Tensor:
+        """Convert examples [n, ...] to the model's inputs, float32 [n, ...]."""
+        return examples.astype(np.float32, copy=False)
 
     def output_slice(self, outputs: NDArray[np.float32]) -> NDArray[np.float32]:
-        """Return all outputs. A subclass may return only those that its ``logits`` needs."""
+        """Return the slice [n, ...] of the outputs that the methods below need. They also accept all outputs."""
         return outputs
 
     def logits(self, outputs: NDArray[np.float32]) -> NDArray[np.float32]:
@@ -43,15 +72,15 @@ class Classification:
         return outputs
 
     def predictions(self, outputs: NDArray[np.float32]) -> NDArray[np.int64]:
-        """Return the class with the largest logit, or the first one of several."""
+        """Return the label, int64 [n], that each output predicts: the first class with the largest logit."""
         return np.asarray(np.argmax(self.logits(outputs), axis=1), np.int64)
 
     def losses(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
-        """Return the cross-entropy of each example in nats."""
+        """Return each example's loss, float64 [n], always finite and without regularisation such as label smoothing."""
         return losses(self.logits(outputs), labels)
 
     def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
-        """Return the confusion matrix and the mean cross-entropy."""
+        """Return the scores of outputs [n, ...] for labels [n], n >= 1, and with enough examples those of each half."""
         return scores(self.logits(outputs), labels)
 
     def targets(self, examples: Tensor, labels: NDArray[np.int64]) -> NDArray[np.int64]:
@@ -59,8 +88,11 @@ class Classification:
         return labels
 
     def batches(self, examples: Tensor, chosen: Sequence[int], task: TaskAssigned, spec: TaskSpec) -> Iterator[Batch]:
-        """Yield the chosen examples in batches of ``spec.batch_size``, in an order drawn from the task's seed."""
-        # The chosen examples have labels, so the value of the others does not matter.
+        """Yield the batches of one epoch, of ``spec.batch_size`` examples in an order drawn from the task's seed.
+
+        ``chosen`` has the indices of the examples to train on. All of them have labels.
+        """
+        # The value of the other labels does not matter.
         labels = np.array([label or 0 for label in task.labels], np.int64)
         for own in shuffled_batches(chosen, spec.batch_size or 1, task.seed):
             yield Batch(own, NO_INPUTS, self.targets(examples[own], labels[own]))

@@ -6,7 +6,7 @@ import math
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.learning.local_method import personal_parameters
-from fedbus.agents.core.learning.task_types import check_kind
+from fedbus.agents.core.learning.task_types import check_task_type
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import (
@@ -37,7 +37,7 @@ def check_settings(config: RunConfig) -> None:
         SettingsConflictError: two settings contradict each other.
         FedbusError: the task type, strategy or encoding does not exist, or the strategy cannot be created.
     """
-    check_kind(config.kind)
+    check_task_type(config.kind)
     if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(_updates_per_round(config)):
         raise SettingsConflictError(
             f"strategy {config.strategy}: {problem}", hint="change --users, --fraction or the settings of the strategy"

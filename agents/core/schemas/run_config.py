@@ -54,7 +54,7 @@ def _is_unset(value: object) -> bool:
 
 
 class LocalMethods(Frozen):
-    """Changes to the steps of a client's SGD, which ``agents/core/learning/local_steps.py`` computes.
+    """Changes to the steps of a client's SGD, which ``agents/core/learning/local_method.py`` computes.
 
     They need artifacts whose optimizer is SGD, because they are applied to the parameters between two steps.
     """

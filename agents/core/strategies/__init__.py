@@ -1,1 +1,1 @@
-"""Strategies turn the accepted updates of a round into the next model: one file each, found by ``NAME``."""
+"""Strategies turn the accepted updates of a round into the next model. Each class is found by its ``NAME``."""

@@ -1,9 +1,7 @@
-"""The built-in accumulators, which collect the updates of a round for a strategy.
+"""The built-in accumulators, which collect the updates of a round, and the base classes of strategies that use them.
 
-``RunningMean`` keeps only their sum. ``StoredUpdates`` keeps all of them on disk, and reads them in blocks of
-coordinates.
-
-An update whose values are multiplied by a factor when they are read.
+``RunningMean`` keeps only the sum of the updates. ``StoredUpdates`` keeps all of them on disk, and reads them in blocks
+of coordinates.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.learning.fixed_point import FixedPointSum, UpdatePart
 from fedbus.agents.core.learning.limits import finite_largest
-from fedbus.agents.core.strategies.strategy import Parts, Vector
+from fedbus.agents.core.strategies.strategy import Parts, Strategy, Vector
 
 BLOCK_BYTES = 16 << 20
 """Bytes of one block of coordinates over all updates: bounds the memory of a strategy that reads stored updates."""
@@ -190,3 +188,21 @@ class ScaledParts(Sequence[UpdatePart]):
             return [self[at] for at in range(len(self))[index]]
         coordinates, values = self._parts[index]
         return coordinates, values * self._factor
+
+
+class MeanStrategy(Strategy[RunningMean]):
+    """A strategy that needs only the mean of the updates."""
+
+    CLIPS = True
+
+    def new_accumulator(self, parameters: int) -> RunningMean:
+        """Return an empty running mean."""
+        return RunningMean(parameters)
+
+
+class StoringStrategy(Strategy[StoredUpdates]):
+    """A strategy that needs every single update."""
+
+    def new_accumulator(self, parameters: int) -> StoredUpdates:
+        """Return an empty store for the round's updates."""
+        return StoredUpdates(parameters)

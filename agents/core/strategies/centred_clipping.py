@@ -19,12 +19,12 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import Field
 
-from fedbus.agents.core.strategies.accumulators import StoredUpdates
+from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
 from fedbus.agents.core.strategies.distances import distances_to
-from fedbus.agents.core.strategies.strategy import Step, Strategy
+from fedbus.agents.core.strategies.strategy import Step
 
 
-class CentredClipping(Strategy[StoredUpdates]):
+class CentredClipping(StoringStrategy):
     """Clipping around a centre, which is the server state."""
 
     NAME = "centred-clipping"
@@ -37,10 +37,6 @@ class CentredClipping(Strategy[StoredUpdates]):
         description="largest L2 distance by which an update pulls the centre; by default, the median distance",
     )
     iterations: int = Field(default=1, ge=1, le=100, description="moves of the centre in a round")
-
-    def new_accumulator(self, parameters: int) -> StoredUpdates:
-        """Return an empty store for the round's updates."""
-        return StoredUpdates(parameters)
 
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Move the centre, and write the next model: the round's base model plus the centre."""

@@ -1,10 +1,8 @@
-"""Distances between stored updates, with the same bits on every machine.
+"""Distances between stored updates, and sums of them, with the same bits on every machine.
 
 The result of a floating-point matrix product depends on the CPU and the number of threads. Its last digits could decide
 which update a rule such as Krum selects. So the values of each update are rounded to integers of at most 20 bits,
 relative to its largest value. Products and sums of them are exact in float64, in any order.
-
-Sums of the rows of a block, with the same bits on every machine and for every width of the block.
 """
 
 from __future__ import annotations

@@ -1,29 +1,9 @@
-"""Krum: take the one update that is closest to its nearest neighbours.
+"""Krum, Multi-Krum and Bulyan, which compare the updates with each other to leave out hostile ones.
 
-Source: Blanchard et al., Machine Learning with Adversaries: Byzantine Tolerant Gradient Descent (2017, arXiv
-1703.02757). Of n >= 2f + 3 updates, up to f may be hostile. The score of an update is the sum of its squared distances
-to the n - f - 2 nearest other ones, and the update with the lowest score wins. Of equal scores, that of the first user
-by name counts. Updates of weight 0 are ignored.
-
-The base class of strategies that compare updates with each other, to leave out hostile ones.
-
-Multi-Krum: the mean of the updates with the lowest scores of Krum.
-
-Source: Blanchard et al., Machine Learning with Adversaries: Byzantine Tolerant Gradient Descent (2017, arXiv
-1703.02757). See ``fedbus.agents.core.strategies.krum`` for the scores.
-
-As in the paper, the selected updates count the same, so a hostile client gains nothing from a user with many examples.
-Flower weights them by their numbers of examples, which ``weighted`` does too.
-
-Bulyan: select updates with Krum, and take the mean of the values near the median at each coordinate.
-
-Source: El Mhamdi et al., The Hidden Vulnerability of Distributed Learning in Byzantium (2018, arXiv 1802.07927). Of
-n >= 4f + 3 updates, up to f may be hostile:
-
-1. Krum selects one update after the other, each from those that remain, until there are n - 2f.
-2. At each coordinate, the n - 4f selected values that are closest to their median are averaged.
-
-Updates of weight 0 are ignored.
+Source of Krum and Multi-Krum: Blanchard et al., Machine Learning with Adversaries: Byzantine Tolerant Gradient Descent
+(2017, arXiv 1703.02757). Of n >= 2f + 3 updates, up to f may be hostile. The score of an update is the sum of its
+squared distances to the n - f - 2 nearest other ones, and lower scores win. Of equal scores, that of the first user by
+name counts. Updates of weight 0 are ignored.
 """
 
 from __future__ import annotations
@@ -34,16 +14,16 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import Field
 
-from fedbus.agents.core.strategies.accumulators import StoredUpdates
+from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
 from fedbus.agents.core.strategies.distances import squared_distances, sum_of_rows
 from fedbus.agents.core.strategies.median import median_of_sorted
-from fedbus.agents.core.strategies.strategy import Step, Strategy, StrategyFailedError
+from fedbus.agents.core.strategies.strategy import Step, StrategyFailedError
 
 MAX_COMPARED = 1_000
 """The largest number of updates whose distances are compared. The time grows with the square of their number."""
 
 
-class ComparesUpdates(Strategy[StoredUpdates]):
+class ComparesUpdates(StoringStrategy):
     """A rule that withstands f hostile updates among at least ``UPDATES_PER_HOSTILE`` * f + 3.
 
     A run whose rounds cannot have so many updates is refused. If a round gets fewer, for example at its deadline, f is
@@ -68,10 +48,6 @@ class ComparesUpdates(Strategy[StoredUpdates]):
             return f"hostile={self.hostile} needs at least {needed} updates, and a round has at most {updates}"
         return ""
 
-    def new_accumulator(self, parameters: int) -> StoredUpdates:
-        """Return an empty store for the round's updates."""
-        return StoredUpdates(parameters)
-
     def compare(self, updates: StoredUpdates) -> tuple[NDArray[np.float64], int]:
         """Return the squared distances between the updates, and the number of hostile ones to withstand.
 
@@ -93,7 +69,7 @@ class Krum(ComparesUpdates):
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Write the next model: the round's base model plus the selected update."""
         best = krum_scores(*self.compare(updates)).argmin()
-        add_mean(updates, [updates.users[int(best)]], step)
+        _add_mean(updates, [updates.users[int(best)]], step)
 
 
 def krum_scores(distances: NDArray[np.float64], hostile: int) -> NDArray[np.float64]:
@@ -105,7 +81,7 @@ def krum_scores(distances: NDArray[np.float64], hostile: int) -> NDArray[np.floa
     return scores
 
 
-def add_mean(updates: StoredUpdates, users: list[str], step: Step, *, weighted: bool = False) -> None:
+def _add_mean(updates: StoredUpdates, users: list[str], step: Step, *, weighted: bool = False) -> None:
     """Write the next model: the round's base model plus the mean of these users' updates.
 
     Args:
@@ -117,7 +93,11 @@ def add_mean(updates: StoredUpdates, users: list[str], step: Step, *, weighted: 
 
 
 class MultiKrum(ComparesUpdates):
-    """The mean of the ``keep`` updates with the lowest scores."""
+    """The mean of the ``keep`` updates with the lowest scores.
+
+    As in the paper, the selected updates count the same, so a hostile client gains nothing from a user with many
+    examples. Flower weights them by their numbers of examples, which ``weighted`` does too.
+    """
 
     NAME = "multi-krum"
 
@@ -129,17 +109,20 @@ class MultiKrum(ComparesUpdates):
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Write the next model: the round's base model plus the mean of the selected updates."""
         distances, hostile = self.compare(updates)
-        best = lowest(krum_scores(distances, hostile), self.keep or len(distances) - hostile)
-        add_mean(updates, [updates.users[index] for index in best], step, weighted=self.weighted)
-
-
-def lowest(scores: NDArray[np.float64], count: int) -> list[int]:
-    """Return the indices of the ``count`` lowest scores, in ascending order. Of equal scores, the first ones count."""
-    return sorted(np.argsort(scores, kind="stable")[:count].tolist())
+        ranking = np.argsort(krum_scores(distances, hostile), kind="stable")
+        best = sorted(ranking[: self.keep or len(distances) - hostile])
+        _add_mean(updates, [updates.users[index] for index in best], step, weighted=self.weighted)
 
 
 class Bulyan(ComparesUpdates):
-    """Krum, followed by a mean around the median."""
+    """Krum, followed by a mean around the median.
+
+    Source: El Mhamdi et al., The Hidden Vulnerability of Distributed Learning in Byzantium (2018, arXiv 1802.07927). Of
+    n >= 4f + 3 updates, up to f may be hostile:
+
+    1. Krum selects one update after the other, each from those that remain, until there are n - 2f.
+    2. At each coordinate, the n - 4f selected values that are closest to their median are averaged.
+    """
 
     NAME = "bulyan"
     UPDATES_PER_HOSTILE = 4

@@ -1,20 +1,9 @@
-"""The coordinate-wise median of the updates, which stays bounded while fewer than half of them are malicious.
+"""The coordinate-wise median and trimmed mean, which stay bounded although some of the updates are hostile.
 
 Source: Yin et al., Byzantine-Robust Distributed Learning: Towards Optimal Statistical Rates (2018, arXiv 1803.01498),
-algorithm 1, option I. As in the paper, all updates count the same, so a malicious client gains nothing from a user
-with many examples. Updates of weight 0 are ignored.
-
-With an odd number of updates the median is one of their values. With an even number it is the mean of the two middle
-values, computed in float64 and rounded to float32. A median of zero is always +0.0, so that the order of the updates
-changes no bit. The new model is the round's base model plus the median, added in float64 and rounded to float32.
-
-The coordinate-wise trimmed mean, which leaves out the largest and smallest values at each coordinate.
-
-Source: Yin et al., Byzantine-Robust Distributed Learning: Towards Optimal Statistical Rates (2018, arXiv 1803.01498),
-algorithm 1, option II. As in the paper, all updates count the same. Updates of weight 0 are ignored.
-
-The number of values to leave out at each end is rounded down, as in Flower. The remaining values are added in ascending
-order in float64, so that the order of the updates changes no bit.
+algorithm 1, options I and II. As in the paper, all updates count the same, so a hostile client gains nothing from a
+user with many examples. Updates of weight 0 are ignored. The result is added to the round's base model in float64, and
+rounded to float32.
 """
 
 from __future__ import annotations
@@ -23,19 +12,15 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import Field
 
-from fedbus.agents.core.strategies.accumulators import StoredUpdates
+from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
 from fedbus.agents.core.strategies.distances import sum_of_rows
-from fedbus.agents.core.strategies.strategy import Step, Strategy, Vector
+from fedbus.agents.core.strategies.strategy import Step, Vector
 
 
-class Median(Strategy[StoredUpdates]):
-    """The coordinate-wise median, which needs every single update."""
+class Median(StoringStrategy):
+    """The median, which stays bounded while fewer than half of the updates are hostile."""
 
     NAME = "median"
-
-    def new_accumulator(self, parameters: int) -> StoredUpdates:
-        """Return an empty store for the round's updates."""
-        return StoredUpdates(parameters)
 
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Write the next model: the round's base model plus the median."""
@@ -45,13 +30,12 @@ class Median(Strategy[StoredUpdates]):
             step.model[block] = step.parent[block].astype(np.float64) + median_of_sorted(values)
 
 
-def median_of(values: NDArray[np.float32]) -> Vector:
-    """Return the median of each column of finite float32 [rows, columns], rows >= 1. Zeros in it are +0.0."""
-    return median_of_sorted(np.sort(values, axis=0))
-
-
 def median_of_sorted(values: NDArray[np.float32]) -> Vector:
-    """Return the median of each column, as ``median_of`` does, if the columns are sorted already."""
+    """Return the median of each sorted column of finite float32 [rows, columns], rows >= 1.
+
+    With an even number of rows, it is the mean of the two middle values, computed in float64 and rounded to float32. A
+    median of zero is always +0.0, so that the order of the updates changes no bit.
+    """
     middle = len(values) // 2
     median: Vector
     if len(values) % 2:
@@ -64,8 +48,12 @@ def median_of_sorted(values: NDArray[np.float32]) -> Vector:
     return median
 
 
-class TrimmedMean(Strategy[StoredUpdates]):
-    """The coordinate-wise trimmed mean, which needs every single update."""
+class TrimmedMean(StoringStrategy):
+    """The mean without the largest and the smallest values at each coordinate.
+
+    The number of values to leave out at each end is rounded down, as in Flower. The remaining values are added in
+    ascending order in float64, so that the order of the updates changes no bit.
+    """
 
     NAME = "trimmed-mean"
 
@@ -76,10 +64,6 @@ class TrimmedMean(Strategy[StoredUpdates]):
         description="fraction of the values that is left out at each end; the limit for the "
         "fraction of hostile updates",
     )
-
-    def new_accumulator(self, parameters: int) -> StoredUpdates:
-        """Return an empty store for the round's updates."""
-        return StoredUpdates(parameters)
 
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Write the next model: the round's base model plus the trimmed mean."""

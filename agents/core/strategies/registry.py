@@ -77,17 +77,14 @@ def create_strategy(name: str, settings: Mapping[str, object]) -> AnyStrategy:
         raise UnknownStrategyError(
             f"{name} is not a valid strategy", hint="VECTORS is a tuple of different names, CLIPS is True or False"
         )
+    hint = f"its settings: {', '.join(strategy_class.model_fields) or 'none'}"
     try:
         return strategy_class(**settings)
     except ValidationError as error:
-        known = ", ".join(strategy_class.model_fields) or "none"
-        raise StrategySettingsError(
-            f"strategy {name}: {describe_error(error, part='setting')}", hint=f"its settings: {known}"
-        ) from None
+        raise StrategySettingsError(f"strategy {name}: {describe_error(error, part='setting')}", hint=hint) from None
     except Exception as error:  # the constructor of a user-defined class can raise anything
-        known = ", ".join(strategy_class.model_fields) or "none"
         raise StrategySettingsError(
-            f"strategy {name} cannot be created: {type(error).__name__}: {error}"[:400], hint=f"its settings: {known}"
+            f"strategy {name} cannot be created: {type(error).__name__}: {error}"[:400], hint=hint
         ) from None
 
 

@@ -28,9 +28,9 @@ from numpy.typing import NDArray
 from pydantic import Field
 
 from fedbus.agents.core.learning.limits import clip_factor, median_limit
-from fedbus.agents.core.strategies.accumulators import StoredUpdates
+from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
 from fedbus.agents.core.strategies.distances import distances_to, scale_of
-from fedbus.agents.core.strategies.strategy import Step, Strategy
+from fedbus.agents.core.strategies.strategy import Step
 
 _Matrix = NDArray[np.float64]
 
@@ -42,7 +42,7 @@ _STEP_BITS = 20
 """Bits for the factors of S. A sum of ``MAX_FEATURES`` such products is exact in float64."""
 
 
-class Whitened(Strategy[StoredUpdates]):
+class Whitened(StoringStrategy):
     """Averaging for models that train only a linear head, with the second moments of all updates as server state."""
 
     NAME = "whitened"
@@ -64,10 +64,6 @@ class Whitened(Strategy[StoredUpdates]):
             case [(rows, features), (biases,)]:
                 return rows == biases == self.classes and features <= min(self.classes, MAX_FEATURES)
         return False
-
-    def new_accumulator(self, parameters: int) -> StoredUpdates:
-        """Return an empty store for the round's updates."""
-        return StoredUpdates(parameters)
 
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Apply the three lines of the module's docstring."""

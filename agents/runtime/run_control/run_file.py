@@ -16,7 +16,7 @@ from fedbus.agents.core.learning.augment import augmentation_for, default_augmen
 from fedbus.agents.core.rounds.settings import with_defaults
 from fedbus.agents.core.schemas.events import ForkedFrom, RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, noun_for_examples
-from fedbus.agents.core.strategies.anchored import Anchored
+from fedbus.agents.core.strategies.fedavg import Anchored
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources

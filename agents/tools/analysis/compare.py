@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.interfaces import TaskType
 from fedbus.agents.core.learning.scores import ClassScores, result_classes
+from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.schemas.results import Score
 from fedbus.bus.schemas.values import Frozen
 

@@ -9,8 +9,9 @@ import numpy as np
 from numpy.typing import NDArray
 from safetensors.numpy import load_file
 
-from fedbus.agents.core.learning.interfaces import TaskType, Tensor
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.interfaces import Tensor
+from fedbus.agents.core.learning.task_type import TaskType
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.tools.analysis.compare import Comparison, compare
@@ -50,7 +51,7 @@ def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> Comparis
         for model in models
     ]
     (kind_name, facts), classes = descriptions[0], descriptions[0][1].classes
-    kind = open_kind(kind_name, facts)
+    kind = open_task_type(kind_name, facts)
     examples, labels = _labelled(data, classes, kind)
     if descriptions[1][1].classes != classes or descriptions[1][0] != kind_name:
         raise ComparisonError(
@@ -95,7 +96,7 @@ def _outputs(path: Path, folder: Path, examples: Tensor, labels: NDArray[np.int6
     manifest = load_manifest(folder, verify=False)
     parameters = read_parameters(folder / manifest.files[TRAINABLE].path if path.is_dir() else path, manifest)
     engine = open_engine(manifest, artifact_paths(manifest, folder))
-    kind = open_kind(manifest.kind, manifest.model)
+    kind = open_task_type(manifest.kind, manifest.model)
     scorer = HeldOutScorer(engine, kind, examples, labels, classes=manifest.model.classes)
     return asyncio.run(scorer.outputs(parameters))
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.evaluator.scoring import HeldOutScorer
@@ -60,7 +60,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             hint="replay only the other agents with --agent, or use the version that recorded the run",
         ) from None
     dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
-    kind = open_kind(started.config.kind, manifest.model)
+    kind = open_task_type(started.config.kind, manifest.model)
     examples, labels = kind.decode(find_object(objects, dataset.held_out))
     if labels is None:
         raise MalformedRecordingError(

@@ -6,7 +6,7 @@ import time
 
 import numpy as np
 
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.views.pace import about
 from fedbus.agents.runtime.cores import available_cores
@@ -34,7 +34,7 @@ def expected_first_round(
     manifest, steps = read.manifest, config.steps
     if "prefix" not in manifest.files or mix == ClientMix():
         return ""
-    paths, kind = artifact_paths(manifest, sources.artifacts), open_kind(manifest.kind, manifest.model)
+    paths, kind = artifact_paths(manifest, sources.artifacts), open_task_type(manifest.kind, manifest.model)
     engine = open_remembering(manifest, paths, choice=choose(offered=manifest.offered))
     examples, labels = read.held_out.examples[:SAMPLE], read.held_out.labels[:SAMPLE]
     inputs = kind.inputs(examples)

@@ -22,7 +22,7 @@ from fedbus.agents.tools.experiments.scores import (
     common_metric,
     spread_of,
 )
-from fedbus.artifacts.quantities import quantity_of
+from fedbus.artifacts.model_input import quantity_of
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset
 from fedbus.data.errors import PartitionError

@@ -16,11 +16,11 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import encode_state, encode_update, update_norm
 from fedbus.agents.core.learning.features import RememberedFeatures
-from fedbus.agents.core.learning.interfaces import TaskType
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, TaskResult, run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_type import TaskType
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import TaskSpec
@@ -127,7 +127,7 @@ class EngineLearner:
         self, kind: str, dataset: RunDataset, manifest: ArtifactManifest, contents: Mapping[str, bytes], folder: Path
     ) -> None:
         self._dataset, self._manifest, self._contents, self._folder = dataset, manifest, contents, folder
-        self._kind: TaskType = open_kind(kind, manifest.model)
+        self._kind: TaskType = open_task_type(kind, manifest.model)
         self._choice: EngineChoice = choose(offered=manifest.offered)
 
     def __getstate__(self) -> dict[str, object]:

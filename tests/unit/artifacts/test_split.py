@@ -10,7 +10,7 @@ import onnx
 import pytest
 
 from fedbus.agents.core.learning.task import TaskInputs, run_task
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths
 from tests.builders import assigned
@@ -137,7 +137,7 @@ def test_a_task_with_a_separate_backbone_gives_the_same_update_and_runs_it_once_
         return compute_features(pixel_values)
 
     monkeypatch.setattr(trainer, "features", counted)
-    inputs, kind = TaskInputs(task, spec, images, base), open_kind(manifest.kind, manifest.model)
+    inputs, kind = TaskInputs(task, spec, images, base), open_task_type(manifest.kind, manifest.model)
     split = run_task(inputs, kind, trainer, lambda _: None, time.monotonic)
     whole = run_task(inputs, kind, whole_trainer(manifest, directory), lambda _: None, time.monotonic)
     assert split.metrics.predictions == whole.metrics.predictions

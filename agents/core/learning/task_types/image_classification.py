@@ -10,8 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import augment
-from fedbus.agents.core.learning.interfaces import Batch, Copies, DecodedDataset
-from fedbus.agents.core.learning.task_type import NO_INPUTS, Classification
+from fedbus.agents.core.learning.interfaces import Batch, Copies
+from fedbus.agents.core.learning.task_type import NO_INPUTS, DecodedDataset, TaskType
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
@@ -20,31 +20,18 @@ from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import decode_examples
 
 
-def open_kind(model: ModelFacts) -> ImageClassification:
-    """Create this task type for a model.
-
-    Raises:
-        UserDatasetError: the model does not take images.
-    """
-    if not isinstance(model, ImageSpec):
-        raise UserDatasetError(f"the model {model.architecture} does not take images")
-    return ImageClassification(model)
-
-
-class ImageClassification(Classification):
+class ImageClassification(TaskType):
     """Examples are uint8 [n, height, width, channels], inputs float32 [n, channels, height, width], outputs logits."""
 
-    def __init__(self, model: ImageSpec) -> None:
+    def __init__(self, model: ModelFacts) -> None:
+        if not isinstance(model, ImageSpec):
+            raise UserDatasetError(f"the model {model.architecture} does not take images")
         super().__init__(len(model.classes))
         self._table = pixel_table(model.mean, model.std)
         """The normalised value of each pixel value, float32 [channels, 256]."""
 
     def decode(self, dataset: bytes) -> DecodedDataset:
-        """Decode images, and labels if there are any.
-
-        Raises:
-            UserDatasetError: the bytes are not a dataset of images, or the number of channels does not fit the model.
-        """
+        """Decode images, and labels if there are any."""
         images, labels = decode_examples(dataset)
         if images.shape[3] != len(self._table):
             raise UserDatasetError(f"the images have {images.shape[3]} channels, the model takes {len(self._table)}")
@@ -90,3 +77,6 @@ class ImageClassification(Classification):
 
         recipe = f"{spec.augmentations} {spec.augmentation.model_dump_json()} {image.shape}"
         return Copies(hashlib.sha256(recipe.encode() + image.tobytes()).digest(), make)
+
+
+TASK_TYPE = ImageClassification

@@ -17,23 +17,12 @@ from fedbus.agents.core.learning.scores import (
 )
 from fedbus.agents.core.learning.task_types.vectors import Vectors
 from fedbus.agents.core.schemas.results import Score
-from fedbus.artifacts.model_specs import ModelFacts, QuantitySpec, VectorSpec
+from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
 from fedbus.artifacts.normalisation import standardised_estimates, standardised_levels
 from fedbus.data.errors import UserDatasetError
 
 _LARGEST_ERROR = MAX_LOSS**0.5
 """Upper limit for the error of one example in standard deviations, so that a diverged model still has a finite loss."""
-
-
-def open_kind(model: ModelFacts) -> Regression:
-    """Create this task type for a model.
-
-    Raises:
-        UserDatasetError: the model does not estimate a quantity.
-    """
-    if not isinstance(model, VectorSpec) or model.quantity is None:
-        raise UserDatasetError(f"the model {model.architecture} does not estimate a quantity")
-    return Regression(model, model.quantity)
 
 
 class Regression(Vectors):
@@ -43,10 +32,12 @@ class Regression(Vectors):
     loss of about 1.
     """
 
-    def __init__(self, model: VectorSpec, quantity: QuantitySpec) -> None:
+    def __init__(self, model: ModelFacts) -> None:
+        if not isinstance(model, VectorSpec) or model.quantity is None:
+            raise UserDatasetError(f"the model {model.architecture} does not estimate a quantity")
         super().__init__(model)
-        self._levels = standardised_levels(model.classes, quantity)
-        self._deviation = quantity.deviation
+        self._levels = standardised_levels(model.classes, model.quantity)
+        self._deviation = model.quantity.deviation
         self._ranges = range_indices(model.classes)
 
     def output_slice(self, outputs: NDArray[np.float32]) -> NDArray[np.float32]:
@@ -90,3 +81,6 @@ class Regression(Vectors):
     def _errors(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
         errors = standardised_estimates(outputs, self._levels) - self._levels[labels]
         return np.clip(np.where(np.isnan(errors), _LARGEST_ERROR, errors), -_LARGEST_ERROR, _LARGEST_ERROR)
+
+
+TASK_TYPE = Regression

@@ -5,25 +5,13 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.interfaces import DecodedDataset
-from fedbus.agents.core.learning.task_type import Classification
+from fedbus.agents.core.learning.task_type import DecodedDataset, TaskType
 from fedbus.artifacts.model_specs import ModelFacts, TextSpec
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import decode_examples
 
 
-def open_kind(model: ModelFacts) -> Text:
-    """Create this task type for a model.
-
-    Raises:
-        UserDatasetError: the model does not take text.
-    """
-    if not isinstance(model, TextSpec):
-        raise UserDatasetError(f"the model {model.architecture} does not take text")
-    return Text(model)
-
-
-class Text(Classification):
+class Text(TaskType):
     """Examples are int32 [n, tokens], inputs the same numbers as float32, and outputs logits [n, tokens, classes].
 
     The classes are the tokens of the vocabulary.
@@ -32,27 +20,20 @@ class Text(Classification):
     has seen the whole window.
     """
 
-    def __init__(self, model: TextSpec) -> None:
+    def __init__(self, model: ModelFacts) -> None:
+        if not isinstance(model, TextSpec):
+            raise UserDatasetError(f"the model {model.architecture} does not take text")
         super().__init__(model.tokens * len(model.classes))
         self._tokens, self._classes = model.tokens, len(model.classes)
 
     def decode(self, dataset: bytes) -> DecodedDataset:
-        """Decode windows, and the tokens that follow them if there are any.
-
-        Raises:
-            UserDatasetError: the bytes are not a dataset of tokens, its windows do not fit the model, or a token is
-                not in the model's vocabulary.
-        """
+        """Decode windows, and the tokens that follow them if there are any."""
         windows, labels = decode_examples(dataset, "tokens")
         if windows.shape[1] != self._tokens:
             raise UserDatasetError(f"the windows have {windows.shape[1]} tokens, the model takes {self._tokens}")
         if windows.size and not 0 <= windows.min() <= windows.max() < self._classes:
             raise UserDatasetError(f"a token must be a number from 0 to {self._classes - 1}")
         return DecodedDataset(windows, labels)
-
-    def inputs(self, examples: NDArray[np.int32]) -> NDArray[np.float32]:
-        """Return the ids as float32."""
-        return examples.astype(np.float32)
 
     def output_slice(self, outputs: NDArray[np.float32]) -> NDArray[np.float32]:
         """Return the outputs at the last position, [n, 1, classes]."""
@@ -65,3 +46,6 @@ class Text(Classification):
     def targets(self, examples: NDArray[np.int32], labels: NDArray[np.int64]) -> NDArray[np.int64]:
         """Return the next token at every position, [k, tokens]: the windows shifted by one, then their labels."""
         return np.concatenate([examples[:, 1:].astype(np.int64), labels[:, None]], axis=1)
+
+
+TASK_TYPE = Text

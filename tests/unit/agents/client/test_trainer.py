@@ -16,7 +16,7 @@ import pytest
 from fedbus.agents.client.trainer import EngineTrainer
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.encodings import NonFiniteUpdateError, decode_update
-from fedbus.agents.core.learning.task_types import TaskKindUnknownError
+from fedbus.agents.core.learning.task_types import TaskTypeUnknownError
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.runtime.engines import EngineUnavailableError, EngineUnknownError
@@ -170,7 +170,7 @@ async def test_a_task_that_does_not_fit_is_refused_with_a_typed_error(objects: O
 
 async def test_an_unknown_task_type_is_refused_before_other_objects_are_downloaded(objects: Objects) -> None:
     task = a_task(objects, kind="poetry")
-    with pytest.raises(TaskKindUnknownError, match="poetry"):
+    with pytest.raises(TaskTypeUnknownError, match="poetry"):
         await EngineTrainer(objects).run(task, lambda _: None)  # type: ignore[arg-type]
     assert objects.requested == [task.spec.sha256]
 

@@ -17,7 +17,7 @@ from torch import nn
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.local_method import UserVectors
 from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, run_task, run_tasks
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.building.build import build_artifacts
@@ -96,7 +96,7 @@ def test_users_trained_together_get_the_updates_and_metrics_of_users_trained_alo
     built: tuple[ArtifactManifest, Path], batch_size: int | None
 ) -> None:
     manifest, folder = built
-    files, kind = artifact_paths(manifest, folder), open_kind(manifest.kind, manifest.model)
+    files, kind = artifact_paths(manifest, folder), open_task_type(manifest.kind, manifest.model)
     tasks = tasks_for(manifest, folder, batch_size)
     engine = StepEngine(manifest, files)
     expected = [run_task(task, kind, engine, lambda _: None, itertools.count().__next__) for task in tasks]
@@ -111,7 +111,7 @@ def test_users_trained_together_get_the_updates_and_metrics_of_users_trained_alo
 
 def test_two_threads_train_with_one_open_model() -> None:
     manifest = load_manifest(DEFAULT_DIRECTORY)
-    kind, tasks = open_kind(manifest.kind, manifest.model), tasks_for(manifest, DEFAULT_DIRECTORY, 4)
+    kind, tasks = open_task_type(manifest.kind, manifest.model), tasks_for(manifest, DEFAULT_DIRECTORY, 4)
     engine = ManyUsersEngine(manifest, artifact_paths(manifest, DEFAULT_DIRECTORY))
     halves, clock = (tasks[:2], tasks[2:]), itertools.count().__next__
     expected = [run_tasks(half, kind, engine, clock) for half in halves]
@@ -129,7 +129,7 @@ def test_users_are_trained_one_by_one_if_onnxruntime_rejects_the_faster_step(
 
     monkeypatch.setattr("fedbus.artifacts.engines.many_users.InferenceSession", reject)
     manifest = load_manifest(DEFAULT_DIRECTORY)
-    files, kind = artifact_paths(manifest, DEFAULT_DIRECTORY), open_kind(manifest.kind, manifest.model)
+    files, kind = artifact_paths(manifest, DEFAULT_DIRECTORY), open_task_type(manifest.kind, manifest.model)
     (task, *_), clock = tasks_for(manifest, DEFAULT_DIRECTORY, 4), itertools.count().__next__
     (result,) = run_tasks([task], kind, ManyUsersEngine(manifest, files), clock)
     alone = run_task(task, kind, StepEngine(manifest, files), lambda _: None, clock)
@@ -143,12 +143,12 @@ def test_tasks_of_different_rounds_are_rejected() -> None:
     other = TaskInputs(second.task, second.spec.model_copy(update={"round": 2}), second.examples, second.base)
     engine = ManyUsersEngine(manifest, artifact_paths(manifest, DEFAULT_DIRECTORY))
     with pytest.raises(TaskInputError, match="different settings"):
-        run_tasks([first, other], open_kind(manifest.kind, manifest.model), engine, itertools.count().__next__)
+        run_tasks([first, other], open_task_type(manifest.kind, manifest.model), engine, itertools.count().__next__)
 
 
 def test_methods_change_users_trained_together_as_they_change_users_trained_alone() -> None:
     manifest = load_manifest(DEFAULT_DIRECTORY)
-    files, kind = artifact_paths(manifest, DEFAULT_DIRECTORY), open_kind(manifest.kind, manifest.model)
+    files, kind = artifact_paths(manifest, DEFAULT_DIRECTORY), open_task_type(manifest.kind, manifest.model)
     random, clock = np.random.default_rng(8), itertools.count().__next__
     changes = {"momentum": 0.9, "weight_decay": 0.1, "proximal": 2.0, "has_control": True}
     tasks, plain = [], tasks_for(manifest, DEFAULT_DIRECTORY, 4)
@@ -176,4 +176,4 @@ def test_users_with_personal_models_are_not_trained_together() -> None:
     task = replace(task, spec=task.spec.model_copy(update={"ditto": 0.1}))
     engine = ManyUsersEngine(manifest, artifact_paths(manifest, DEFAULT_DIRECTORY))
     with pytest.raises(TaskInputError, match="personal models"):
-        run_tasks([task], open_kind(manifest.kind, manifest.model), engine, itertools.count().__next__)
+        run_tasks([task], open_task_type(manifest.kind, manifest.model), engine, itertools.count().__next__)

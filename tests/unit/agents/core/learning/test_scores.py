@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedbus.agents.core.learning.scores import MAX_LOSS, losses, scores, scores_of_counts
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.tools.analysis.compare import compare
 from tests.unit.agents.core.learning.models import GREY
 
@@ -60,7 +60,7 @@ def test_accuracy_is_the_trace_and_the_mean_of_the_classes(seed: int, images: in
 
 def test_two_models_are_compared_image_by_image():
     a, b = np.eye(3, dtype=np.float32)[[0, 1, 0, 1]], np.eye(3, dtype=np.float32)[[0, 2, 2, 0]]
-    result = compare(("a", "b"), open_kind("image-classification", GREY), (a, b), LABELS, ["x", "y", "z"])
+    result = compare(("a", "b"), open_task_type("image-classification", GREY), (a, b), LABELS, ["x", "y", "z"])
     assert (result.both_right, result.only_a_right, result.only_b_right, result.both_wrong) == (1, 1, 1, 1)
     assert result.same_prediction == 1
     assert (result.a.score.accuracy, result.b.score.accuracy) == (0.5, 0.5)

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, TaskProgress, TaskResult, run_task, spread
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
@@ -21,7 +21,7 @@ from tests.unit.agents.core.learning.models import GREY
 REF = Ref(name="sha256-" + "0" * 64, size=12, sha256="0" * 64)
 IMAGES = np.random.default_rng(1).integers(0, 256, (5, 6, 6, 1), dtype=np.uint8)
 BASE = np.array([1, 2, 3], np.float32)
-KIND = open_kind("image-classification", GREY)
+KIND = open_task_type("image-classification", GREY)
 
 
 class RecordingEngine:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pkgutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -72,14 +71,20 @@ def test_a_new_run_uses_the_edited_file_of_a_strategy(tmp_path: Path, monkeypatc
         create_strategy("edited_strategy:Standstill", {})
 
 
-OTHER_MODULES = {"strategy", "accumulators", "registry", "adaptive", "distances", "hostile_updates", "rows", "scaled"}
-
-
-def test_every_other_module_of_the_package_has_one_strategy() -> None:
-    files = {module.name for module in pkgutil.iter_modules(package.__path__)} - OTHER_MODULES
-    assert {found.__module__.rsplit(".", 1)[1] for found in built_in().values()} == files
-    assert len(built_in()) == len(files)
+def test_every_strategy_of_the_package_is_found_by_its_own_name() -> None:
+    files = [file.read_text() for file in Path(package.__path__[0]).glob("*.py")]
+    assert len(built_in()) == sum(text.count("\n    NAME = ") for text in files)
     assert {"fedavg", "median", "fedadam"} <= set(built_in())
+
+
+@pytest.mark.parametrize(
+    ("stored", "name"), [("fedyogi:FedYogi", "fedyogi"), ("bulyan:Bulyan", "bulyan"), ("anchored:Anchored", "anchored")]
+)
+def test_a_stored_run_may_name_the_earlier_module_of_a_class(
+    stored: str, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("FEDBUS_STRATEGIES", f"{package.__name__}.{stored}")
+    assert type(create_strategy(f"{package.__name__}.{stored}", {})) is built_in()[name]
 
 
 def test_a_strategy_is_added_with_one_file(

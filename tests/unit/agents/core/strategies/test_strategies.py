@@ -23,7 +23,7 @@ from fedbus.agents.core.rounds.server_update import AggregatedModel
 from fedbus.agents.core.schemas.run_config import RunConfig, TaskSpec
 from fedbus.agents.core.strategies import accumulators
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
-from fedbus.agents.core.strategies.median import median_of
+from fedbus.agents.core.strategies.median import median_of_sorted
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import LocalWork, Step
 from fedbus.bus.errors import ObjectCorruptError
@@ -176,7 +176,7 @@ def test_the_median_ignores_weights_other_than_zero(updates: Updates) -> None:
     [([3.0], 3.0), ([1, 9, 2], 2.0), ([4, 1, 3, 2], 2.5), ([-0.0, 0.0, -0.0], 0.0), ([3e38, 3e38], np.float32(3e38))],
 )
 def test_a_median_is_the_middle_value_or_half_the_sum_of_two(values: list[float], median: float) -> None:
-    found = median_of(np.float32(values)[:, None])
+    found = median_of_sorted(np.sort(np.float32(values))[:, None])
     assert found.tobytes() == np.float32([median]).tobytes()
 
 
@@ -185,7 +185,7 @@ def test_a_malicious_minority_cannot_move_the_median_out_of_the_range_of_the_oth
     updates: list[NDArray[np.float32]], malicious: NDArray[np.float32]
 ) -> None:
     minority = (len(updates) - 1) // 2
-    median = median_of(np.array([*updates, *[malicious * np.float32(1e6)] * minority]))
+    median = median_of_sorted(np.sort([*updates, *[malicious * np.float32(1e6)] * minority], axis=0))
     assert (np.min(updates, axis=0) <= median).all()
     assert (median <= np.max(updates, axis=0)).all()
 

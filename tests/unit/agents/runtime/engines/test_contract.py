@@ -9,7 +9,7 @@ import pytest
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.engines import choose, engines
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
@@ -17,7 +17,7 @@ from fedbus.bus.errors import FedbusError
 
 MANIFEST = load_manifest(DEFAULT_DIRECTORY)
 BASE = np.fromfile(DEFAULT_DIRECTORY / MANIFEST.files["trainable"].path, "<f4").astype(np.float32)
-KIND = open_kind(MANIFEST.kind, MANIFEST.model)
+KIND = open_task_type(MANIFEST.kind, MANIFEST.model)
 IMAGES = np.random.default_rng(5).integers(0, 256, (4, 28, 28, 1), np.uint8)
 LABELS = np.array([7, 0, 3, 7])
 RATE = MANIFEST.optimizer.learning_rate

@@ -7,7 +7,7 @@ import io
 import numpy as np
 from rich.console import RenderableType
 
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.analysis.compare import compare
@@ -62,7 +62,7 @@ def test_a_comparison_fits_and_tells_points_from_percent() -> None:
     right = np.eye(2, dtype=np.float32)[labels]
     wrong = right[::-1].copy()
     wrong[:10] = right[:10]
-    kind = open_kind(MODEL.kind, MODEL.model)
+    kind = open_task_type(MODEL.kind, MODEL.model)
     result = compare(("a" * 99, "b" * 99), kind, (wrong, right), labels, ("shirt", "bag"))
     lines = printed(comparison_table(result))
     assert max(map(len, lines)) <= NARROW

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.interfaces import Copies
-from fedbus.agents.core.learning.task_types import TaskKindUnknownError, check_kind, kinds, open_kind
+from fedbus.agents.core.learning.task_types import TaskTypeUnknownError, check_task_type, open_task_type, task_types
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
 from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, RunConfig, TaskSpec, TrainingSpec
 from fedbus.artifacts.manifest import DEFAULT_KIND as KIND_OF_OLD_MANIFESTS
@@ -22,7 +22,7 @@ from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import encode_examples
 from tests.unit.agents.core.learning.models import GREY, LETTERS, MESSAGES, TABLE
 
-KIND = open_kind(DEFAULT_KIND, GREY)
+KIND = open_task_type(DEFAULT_KIND, GREY)
 IMAGES = np.random.default_rng(3).integers(0, 256, (5, 6, 6, 1), np.uint8)
 REF = Ref(name="sha256-" + "0" * 64, size=12, sha256="0" * 64)
 TASK = TaskAssigned(run="r", round=1, user="u", shard=REF, labels=(0, 2, None, 1, 2), spec=REF, seed=77)
@@ -41,15 +41,15 @@ SPEC = TaskSpec(
 
 def test_image_classification_is_the_default_task_type() -> None:
     assert DEFAULT_KIND == KIND_OF_OLD_MANIFESTS == "image-classification"
-    assert DEFAULT_KIND in kinds()
+    assert DEFAULT_KIND in task_types()
 
 
 @pytest.mark.parametrize("name", ["", "image_classification", "contracts", "poetry", "../task"])
 def test_an_unknown_task_type_is_rejected(name: str) -> None:
-    with pytest.raises(TaskKindUnknownError, match="image-classification"):
-        check_kind(name)
-    with pytest.raises(TaskKindUnknownError):
-        open_kind(name, GREY)
+    with pytest.raises(TaskTypeUnknownError, match="image-classification"):
+        check_task_type(name)
+    with pytest.raises(TaskTypeUnknownError):
+        open_task_type(name, GREY)
 
 
 def test_the_default_task_type_is_not_written_to_configs_and_specs() -> None:
@@ -138,7 +138,7 @@ def test_the_loss_of_the_scores_is_the_mean_of_the_losses() -> None:
 
 
 def test_vectors_are_not_changed_for_the_model() -> None:
-    kind, vectors = open_kind("vectors", TABLE), np.array([[1, -2.5], [0, 3]], np.float32)
+    kind, vectors = open_task_type("vectors", TABLE), np.array([[1, -2.5], [0, 3]], np.float32)
     examples, labels = kind.decode(encode_examples(vectors, np.array([1, 0])))
     np.testing.assert_array_equal(kind.inputs(examples), vectors)
     assert labels is not None
@@ -146,7 +146,7 @@ def test_vectors_are_not_changed_for_the_model() -> None:
 
 
 def test_a_text_model_is_trained_at_every_position_and_scored_at_the_last() -> None:
-    kind, windows = open_kind("text", LETTERS), np.array([[0, 2, 1], [1, 1, 0]], np.int32)
+    kind, windows = open_task_type("text", LETTERS), np.array([[0, 2, 1], [1, 1, 0]], np.int32)
     examples, _ = kind.decode(encode_examples(windows))
     assert kind.inputs(examples).dtype == np.float32
     task = TASK.model_copy(update={"labels": (2, 0)})
@@ -163,7 +163,7 @@ def test_a_text_model_is_trained_at_every_position_and_scored_at_the_last() -> N
 
 
 def test_texts_to_classify_end_with_the_models_own_padding() -> None:
-    kind, texts = open_kind("text-classification", MESSAGES), np.array([[8, 0, -1], [1, -1, -1]], np.int32)
+    kind, texts = open_task_type("text-classification", MESSAGES), np.array([[8, 0, -1], [1, -1, -1]], np.int32)
     examples, labels = kind.decode(encode_examples(texts, np.array([1, 0])))
     assert labels is not None
     assert kind.inputs(examples).dtype == np.float32
@@ -175,9 +175,9 @@ def test_texts_to_classify_end_with_the_models_own_padding() -> None:
 
 def test_texts_with_many_outputs_are_predicted_in_small_batches() -> None:
     classes = tuple(f"token {at}" for at in range(8_192))
-    assert open_kind("text", LETTERS.model_copy(update={"classes": classes, "tokens": 128})).at_once == 16
-    assert open_kind("text", LETTERS.model_copy(update={"classes": classes, "tokens": 10_000})).at_once == 1
-    assert open_kind(DEFAULT_KIND, GREY.model_copy(update={"classes": classes})).at_once == 2_048
+    assert open_task_type("text", LETTERS.model_copy(update={"classes": classes, "tokens": 128})).at_once == 16
+    assert open_task_type("text", LETTERS.model_copy(update={"classes": classes, "tokens": 10_000})).at_once == 1
+    assert open_task_type(DEFAULT_KIND, GREY.model_copy(update={"classes": classes})).at_once == 2_048
 
 
 @pytest.mark.parametrize(
@@ -197,7 +197,7 @@ def test_texts_with_many_outputs_are_predicted_in_small_batches() -> None:
 def test_a_dataset_that_does_not_fit_the_model_is_rejected(kind: str, examples: NDArray[Any], reason: str) -> None:
     models: dict[str, ModelFacts] = {"vectors": TABLE, "text": LETTERS, "text-classification": MESSAGES}
     with pytest.raises(UserDatasetError, match=reason):
-        open_kind(kind, models[kind]).decode(encode_examples(examples))
+        open_task_type(kind, models[kind]).decode(encode_examples(examples))
 
 
 @pytest.mark.parametrize(
@@ -206,4 +206,4 @@ def test_a_dataset_that_does_not_fit_the_model_is_rejected(kind: str, examples: 
 )
 def test_a_model_for_other_data_is_rejected(kind: str, model: ModelFacts) -> None:
     with pytest.raises(UserDatasetError, match="does not take"):
-        open_kind(kind, model)
+        open_task_type(kind, model)

@@ -9,7 +9,7 @@ import pytest
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.scores import details_of, evaluation_of, range_indices, ranges_of, scores_in
-from fedbus.agents.core.learning.task_types import open_kind
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.build import build_report
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
@@ -28,7 +28,7 @@ PRICES = VectorSpec(
     licence="MIT",
     quantity=QuantitySpec(mean=250, deviation=50),
 )
-KIND = open_kind("regression", PRICES)
+KIND = open_task_type("regression", PRICES)
 
 
 def outputs_for(estimates: list[float]) -> NDArray[np.float32]:
@@ -97,6 +97,6 @@ def test_ranges_have_short_names_that_differ(levels: tuple[str, ...], names: tup
 
 def test_a_classifier_is_no_model_of_a_quantity() -> None:
     with pytest.raises(UserDatasetError, match="does not estimate a quantity"):
-        open_kind("regression", TABLE)
+        open_task_type("regression", TABLE)
     with pytest.raises(ValueError, match="ascending"):
         VectorSpec.model_validate(PRICES.model_dump() | {"classes": ("3", "2")})
