@@ -19,7 +19,7 @@ from fedbus.agents.aggregator.service import Aggregator
 from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher
-from fedbus.agents.gateway.hub import Hub
+from fedbus.agents.gateway.core_driver import Hub
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.tasks import background
 from fedbus.bus.broker.server import embedded_server

@@ -12,7 +12,7 @@ from starlette.types import Receive, Scope, Send
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.core.schemas.events import Progress, RunStarted
 from fedbus.agents.gateway.access import GRANT, refusal
-from fedbus.agents.gateway.hub import Hub
+from fedbus.agents.gateway.core_driver import Hub
 from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import CaughtUp
 from fedbus.bus.schemas.subjects import events_of, filter_of

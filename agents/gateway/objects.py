@@ -13,7 +13,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.gateway.access import GRANT, refusal
-from fedbus.agents.gateway.hub import Hub
+from fedbus.agents.gateway.core_driver import Hub
 from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref

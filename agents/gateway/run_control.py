@@ -22,8 +22,8 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
+from fedbus.agents.gateway.core_driver import Hub
 from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError
-from fedbus.agents.gateway.hub import Hub
 from fedbus.agents.gateway.request_body import Body, OrderError, read_body
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.loopback import is_loopback

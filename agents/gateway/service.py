@@ -12,11 +12,11 @@ from pathlib import Path
 
 from fedbus.agents.core.client_protocol.messages import MAX_FRAME_BYTES
 from fedbus.agents.gateway.connection_limits import ConnectionLimits
+from fedbus.agents.gateway.core_driver import Hub
 from fedbus.agents.gateway.data_control import DataControl
-from fedbus.agents.gateway.hub import Hub
-from fedbus.agents.gateway.internals.uvicorn_protocols import limited_protocols
 from fedbus.agents.gateway.run_control import may_manage_runs
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.uvicorn_protocols import limited_protocols
 from fedbus.agents.gateway.web import application
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus

@@ -1,32 +1,178 @@
-"""The gateway's ASGI application: all its paths, security headers and metrics."""
+"""The gateway's ASGI application: its paths and metrics, its checks of every request, and its security headers."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+import ipaddress
+import logging
+import os
+import re
+import socket
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from importlib.metadata import version
+from pathlib import Path
 
 from starlette.applications import Starlette
-from starlette.datastructures import MutableHeaders
+from starlette.datastructures import Headers, MutableHeaders
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, Response
+from starlette.responses import FileResponse, HTMLResponse, JSONResponse, PlainTextResponse, Response
 from starlette.routing import BaseRoute, Mount, Route, WebSocketRoute, request_response
+from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import Grant
 from fedbus.agents.gateway.access import GRANT, aborted_with_token
-from fedbus.agents.gateway.dashboard_files import DashboardFiles
+from fedbus.agents.gateway.core_driver import Hub
 from fedbus.agents.gateway.data_control import DataControl
 from fedbus.agents.gateway.event_feed import EventFeed
-from fedbus.agents.gateway.host_guard import HostGuard, own_names
-from fedbus.agents.gateway.hub import Hub
 from fedbus.agents.gateway.objects import Objects
 from fedbus.agents.gateway.run_control import POST_PATHS, RunControl
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.websocket import ClientSocket
+from fedbus.agents.runtime.loopback import is_loopback
 from fedbus.agents.runtime.metrics import Telemetry
 from fedbus.agents.runtime.round_metrics import MetricSource, MetricValue, expose
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.logs import escaped
+
+log = logging.getLogger(__name__)
+METHODS = ("GET", "HEAD")
+CLOSE = {"Connection": "close"}
+SHOWN_HOST = 100
+"""Characters of a refused host in the response and the log: any client can send a long one."""
+_PLAIN_NAME = re.compile(rf"[a-z0-9_][a-z0-9_.-]{{0,{SHOWN_HOST - 1}}}")
+"""A name that an operator can paste into a shell: none of its characters has a meaning there."""
+
+
+class HostRefusedError(FedbusError):
+    """The request names a host that the gateway does not serve."""
+
+    code = "host"
+
+
+class HostGuard:
+    """Passes requests to ``app`` if they name this gateway, use a supported method and state their length only once.
+
+    The check of the name prevents DNS rebinding: a foreign web page can let its own name resolve to this machine, and
+    its scripts may then send requests to local services. They cannot change the ``Host`` header, though. Requests that
+    name an IP address are served, because DNS rebinding needs a name.
+
+    While clients need a token, every host name is served. Foreign pages have no token, because browsers store the
+    gateway's token only for the gateway's own name.
+
+    Args:
+        names: host names of this gateway.
+        post_paths: the paths that support POST.
+        is_open: returns True while clients need no token.
+    """
+
+    def __init__(
+        self, app: ASGIApp, names: Iterable[str], post_paths: re.Pattern[str], *, is_open: Callable[[], bool]
+    ) -> None:
+        self._is_open = is_open
+        self._post_paths = post_paths
+        self._app = app
+        self._names = frozenset(name.lower().rstrip(".") for name in names)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve or refuse one request or WebSocket."""
+        headers = Headers(scope=scope)
+        if scope["type"] == "http" and "content-length" in headers and "transfer-encoding" in headers:
+            # Such a request can smuggle a second one past a proxy (RFC 9112, section 6.1).
+            refused = PlainTextResponse("send either Content-Length or Transfer-Encoding, not both\n", 400, CLOSE)
+            await refused(scope, receive, send)
+            return
+        try:
+            self._check(headers.getlist("host"))
+        except HostRefusedError as error:
+            log.info("refused a request: %s", escaped(error.message))
+            response: Response = PlainTextResponse(f"{error.message} ({error.hint}) [{error.code}]\n", 421)
+        else:
+            methods = (*METHODS, "POST") if self._post_paths.fullmatch(scope["path"]) else METHODS
+            if scope["type"] != "http" or scope["method"] in methods:
+                await self._app(scope, receive, send)
+                return
+            # The connection is closed, because its next bytes may be an unread body or data for a CONNECT tunnel.
+            response = PlainTextResponse(
+                f"this path supports only {', '.join(methods)}\n", 405, {"Allow": ", ".join(methods)} | CLOSE
+            )
+        await response(scope, receive, send)
+
+    def _check(self, hosts: list[str]) -> None:
+        """Check the ``Host`` headers. A request without any is accepted, because browsers always send one.
+
+        Raises:
+            HostRefusedError: there are several hosts, or the gateway is open and does not have this name.
+        """
+        if not hosts:
+            return
+        name = host_name(hosts[0])
+        if len(hosts) > 1 or not (name in self._names or _is_address(name) or not self._is_open()):
+            shown = f"{hosts[0][:SHOWN_HOST]!r}{'…' if len(hosts[0]) > SHOWN_HOST else ''}"
+            raise HostRefusedError(f"this gateway does not serve the host name {shown}", hint=_how_to_serve(name))
+
+
+def _how_to_serve(name: str) -> str:
+    """Return the command for the operator to allow a host name, with NAME as a placeholder if it is not a plain one."""
+    plain = name if _PLAIN_NAME.fullmatch(name) else "NAME"
+    return f"its operator can allow it: FEDBUS_GATEWAY_HOSTS={plain} fedbus up; commas separate several names"
+
+
+def host_name(host: str) -> str:
+    """Return the name in a ``Host`` header without its port, in lower case."""
+    name, _, port = host.rpartition(":")
+    bare = name if name and port.isdecimal() else host
+    return bare.removesuffix(":").lower().rstrip(".")
+
+
+def own_names(listens_on: str, more: Iterable[str]) -> set[str]:
+    """Return the host names of a gateway that listens on this address; ``more`` are those that the operator set."""
+    # The operator may have copied a name with its port from the address bar. IPv6 addresses have more than one colon.
+    names = {"localhost", listens_on, *(host_name(name) if name.count(":") == 1 else name for name in more)}
+    return names if is_loopback(listens_on) else {*names, socket.gethostname(), socket.getfqdn()}
+
+
+def _is_address(name: str) -> bool:
+    try:
+        ipaddress.ip_address(name.removeprefix("[").removesuffix("]"))
+    except ValueError:
+        return False
+    return True
+
+
+HASHED = "assets"
+"""The folder of files whose names contain a hash of their content, so that browsers can keep them."""
+
+
+class DashboardFiles(StaticFiles):
+    """Serves the compressed file ``NAME.gz``, if it exists, instead of ``NAME`` to browsers that accept gzip."""
+
+    def file_response(
+        self, full_path: str | os.PathLike[str], stat_result: os.stat_result, scope: Scope, status_code: int = 200
+    ) -> Response:
+        """Return the response with the file, or status 304 if the browser has it."""
+        path = Path(full_path)
+        zipped = path.with_name(f"{path.name}.gz")
+        if not zipped.is_file():
+            return self._cached(super().file_response(path, stat_result, scope, status_code), path)
+        accepts_gzip = "gzip" in Headers(scope=scope).get("accept-encoding", "")
+        if not accepts_gzip:
+            response = super().file_response(path, stat_result, scope, status_code)
+        else:
+            response = super().file_response(zipped, zipped.stat(), scope, status_code)
+            if response.status_code != 304:
+                response.headers["Content-Encoding"] = "gzip"
+                response.headers["Content-Type"] = FileResponse(path).headers["content-type"]
+        response.headers.add_vary_header("Accept-Encoding")
+        return self._cached(response, path)
+
+    @staticmethod
+    def _cached(response: Response, path: Path) -> Response:
+        if path.parent.name == HASHED:
+            response.headers["Cache-Control"] = "public, max-age=31536000, immutable"
+        return response
+
 
 NOT_BUILT = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
 <h1>The dashboard is not built</h1>

@@ -16,10 +16,9 @@ from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.messages import frames_of
 from fedbus.agents.gateway.access import address_of
-from fedbus.agents.gateway.address_queue import MIN_HOLD_S, AddressQueue
-from fedbus.agents.gateway.hub import Hub
-from fedbus.agents.gateway.internals.uvicorn_protocols import deliver_received_frames
-from fedbus.agents.gateway.outbox import Outbox
+from fedbus.agents.gateway.connection_limits import MIN_HOLD_S, AddressQueue
+from fedbus.agents.gateway.core_driver import Hub, Outbox
+from fedbus.agents.gateway.uvicorn_protocols import deliver_received_frames
 from fedbus.agents.runtime.tasks import background
 
 CLOSE_S = 5.0

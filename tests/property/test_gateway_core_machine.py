@@ -17,9 +17,9 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from fedbus.agents.core.client_protocol import commits, effects
+from fedbus.agents.core.client_protocol import effects
+from fedbus.agents.core.client_protocol import updates as commits
 from fedbus.agents.core.client_protocol.access import Grant
-from fedbus.agents.core.client_protocol.declined_tasks import MIN_DECLINES
 from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS
 from fedbus.agents.core.client_protocol.messages import (
     Leave,
@@ -33,6 +33,7 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_whole,
 )
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
+from fedbus.agents.core.client_protocol.task_deadlines import MIN_DECLINES
 from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, UpdateSubmitted
 from tests.builders import RUN, submitted
 from tests.conftest import examples

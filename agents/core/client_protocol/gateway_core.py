@@ -15,9 +15,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
-from fedbus.agents.core.client_protocol.commits import Commits
-from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
+from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession, Upload
 from fedbus.agents.core.client_protocol.effects import AwaitSequence, Effects, PublishProgress, TaskDelivery
 from fedbus.agents.core.client_protocol.error_codes import GOODBYE
 from fedbus.agents.core.client_protocol.leases import Lease
@@ -43,6 +41,7 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.client_protocol.pool import Seal, TaskPool
 from fedbus.agents.core.client_protocol.presence import Presence
 from fedbus.agents.core.client_protocol.runs import Runs
+from fedbus.agents.core.client_protocol.updates import Commits
 from fedbus.agents.core.client_protocol.upload_rules import Progression, UpdateRefusedError, check_size
 from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.schemas.events import Progress

@@ -12,8 +12,7 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
 
-from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
-from fedbus.agents.core.client_protocol.declined_tasks import DeclinedTasks
+from fedbus.agents.core.client_protocol.connections import ClientRegistry
 from fedbus.agents.core.client_protocol.effects import (
     AckTask,
     DeleteSpooled,
@@ -37,11 +36,16 @@ from fedbus.agents.core.client_protocol.leases import (
 )
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import Assignment, TaskRevoked
-from fedbus.agents.core.client_protocol.reputation import Reputation
 from fedbus.agents.core.client_protocol.runs import Ended, Runs
-from fedbus.agents.core.client_protocol.speeds import Speeds
-from fedbus.agents.core.client_protocol.task_deadlines import TaskDeadlines
-from fedbus.agents.core.client_protocol.task_scheduler import Eligibility, RankedQueue, ScheduledTask, TaskScheduler
+from fedbus.agents.core.client_protocol.task_deadlines import DeclinedTasks, TaskDeadlines
+from fedbus.agents.core.client_protocol.task_scheduler import (
+    Eligibility,
+    RankedQueue,
+    Reputation,
+    ScheduledTask,
+    Speeds,
+    TaskScheduler,
+)
 from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.schemas.envelope import Event

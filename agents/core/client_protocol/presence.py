@@ -10,8 +10,7 @@ import logging
 from collections.abc import Iterable, Iterator
 
 from fedbus.agents.core.client_protocol.access import OPEN, AccessRefusedError, Grant, TokenBucket
-from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
-from fedbus.agents.core.client_protocol.connections import ClientSession
+from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession
 from fedbus.agents.core.client_protocol.effects import CheckToken, CloseConnection, Effects
 from fedbus.agents.core.client_protocol.error_codes import (
     ERRORS,

@@ -8,8 +8,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import Pong
-from fedbus.agents.gateway.hub import Hub
-from fedbus.agents.gateway.outbox import Outbox
+from fedbus.agents.gateway.core_driver import Hub, Outbox
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError

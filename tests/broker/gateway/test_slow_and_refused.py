@@ -9,7 +9,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from fedbus.agents.core.client_protocol import declined_tasks, runs
+from fedbus.agents.core.client_protocol import runs
+from fedbus.agents.core.client_protocol import task_deadlines as declined_tasks
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ErrorMessage,

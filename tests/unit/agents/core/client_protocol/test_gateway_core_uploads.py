@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.client_protocol import declined_tasks, effects
+from fedbus.agents.core.client_protocol import effects
+from fedbus.agents.core.client_protocol import task_deadlines as declined_tasks
 from fedbus.agents.core.client_protocol.connections import ClientSession
-from fedbus.agents.core.client_protocol.declined_tasks import MIN_DECLINES
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
@@ -19,6 +19,7 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_chunk,
 )
 from fedbus.agents.core.client_protocol.runs import MAX_REJECTIONS
+from fedbus.agents.core.client_protocol.task_deadlines import MIN_DECLINES
 from fedbus.agents.core.client_protocol.upload_rules import UpdateRefusedError
 from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, TaskAssigned
 from tests.builders import ANY_REF, RUN

@@ -10,8 +10,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 
-from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
-from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
+from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession, Upload
 from fedbus.agents.core.client_protocol.effects import CommitUpdate, Effects, PublishRejection
 from fedbus.agents.core.client_protocol.error_codes import SHUT_OUT
 from fedbus.agents.core.client_protocol.leases import Lease

@@ -1,9 +1,14 @@
-"""Subclasses of uvicorn's protocols with limits for slow or greedy peers, and helpers that depend on uvicorn's code."""
+"""Subclasses of uvicorn's protocols that apply the gateway's limits for slow or greedy peers.
+
+This module has all code of the gateway that depends on private parts of uvicorn and asyncio, which any upgrade of them
+may change.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
+from asyncio.sslproto import SSLProtocol
 from typing import Any, cast
 
 import h11
@@ -18,10 +23,48 @@ from fedbus.agents.gateway.connection_limits import (
     NOT_READ,
     AbortTimer,
     ConnectionLimits,
+    EvictionPool,
     FrameLimit,
 )
-from fedbus.agents.gateway.internals.lazy_tls import LazyTls
-from fedbus.agents.gateway.socket_eviction import EvictionPool
+
+
+class _LazyTls(SSLProtocol):
+    """asyncio's TLS protocol for servers, with a smaller buffer for each connection.
+
+    The gateway creates it only when the first bytes arrive, so that silent connections cost no extra memory.
+
+    Args:
+        inner: gets the encrypted transport after the handshake, and ``connection_lost`` also if the handshake fails.
+        tls: the context with the certificate.
+    """
+
+    max_size = 1 << 15
+    """Size in bytes of the read buffer, which a connection keeps until it ends. asyncio's default of 256 KiB would take
+    one gigabyte for 4,096 connections."""
+
+    def __init__(self, inner: asyncio.Protocol, tls: ssl.SSLContext) -> None:
+        loop = asyncio.get_running_loop()
+        self._inner = inner
+        self._handshake: asyncio.Future[None] = loop.create_future()
+        super().__init__(loop, inner, tls, self._handshake, server_side=True)
+
+    def begin(self, transport: asyncio.Transport, received: bytes) -> None:
+        """Start the handshake on a transport from which ``received`` was already read."""
+        transport.set_protocol(self)
+        self.connection_made(transport)
+        for at in range(0, len(received), self.max_size):
+            part = received[at : at + self.max_size]
+            self.get_buffer(len(part))[: len(part)] = part
+            self.buffer_updated(len(part))
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """Notify ``inner`` as well, which asyncio only does after a successful handshake."""
+        succeeded = self._handshake.done() and self._handshake.exception() is None
+        self._handshake.cancel()
+        super().connection_lost(exc)
+        if not succeeded:
+            self._inner.connection_lost(None)
+
 
 _TRANSPORT = "fedbus.transport"
 """Key in the ``state`` of a request's scope for the transport below TLS. Only this one can be aborted in any state:
@@ -148,7 +191,7 @@ def limited_protocols(
                 super().data_received(data)
             else:
                 assert tls is not None
-                LazyTls(self, tls).begin(self.raw_transport, data)
+                _LazyTls(self, tls).begin(self.raw_transport, data)
 
     class LimitedWebSocket(StallLimited, WebSocketsSansIOProtocol):
         def connection_made(self, transport: asyncio.BaseTransport) -> None:
