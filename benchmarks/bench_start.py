@@ -19,7 +19,7 @@ from fedbus.agents.aggregator.service import Aggregator
 from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher
-from fedbus.agents.gateway.core_driver import Hub
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.tasks import background
 from fedbus.bus.broker.server import embedded_server
@@ -69,8 +69,8 @@ async def gateway_s(bus: Bus) -> float:
     """Return the seconds until a gateway has caught up."""
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as spool:
         began = time.perf_counter()
-        async with asyncio.timeout(LIMIT_S), Hub(bus, GatewaySettings(spool_dir=Path(spool))) as hub:
-            await until(lambda: hub.is_caught_up)
+        async with asyncio.timeout(LIMIT_S), CoreDriver(bus, GatewaySettings(spool_dir=Path(spool))) as driver:
+            await until(lambda: driver.core.is_caught_up)
             return time.perf_counter() - began
 
 

@@ -238,9 +238,9 @@ def routes() -> Iterator[tuple[str, str]]:
         """Return an endpoint that only records its role. It replaces the gateway's check of tokens."""
         return MagicMock(role=role)
 
-    hub = MagicMock(settings=GatewaySettings(static_dir=Path()), access=SimpleNamespace(guard=guard))
+    driver = MagicMock(settings=GatewaySettings(static_dir=Path()), access=SimpleNamespace(guard=guard))
     with patch.object(web, "Starlette") as made, patch.object(web, "expose"):
-        web.application(hub, MagicMock(), asyncio.Event())
+        web.application(driver, MagicMock(), asyncio.Event())
     for route in made.call_args.kwargs["routes"]:
         role = getattr(getattr(route, "endpoint", None), "role", "")
         role = f"`{role}`" if isinstance(role, str) and role else ""

@@ -21,6 +21,7 @@ from fedbus.agents.core.client_protocol.messages import (
     MAX_CHUNK_BYTES,
     MAX_SLOTS,
     PROTOCOL_VERSION,
+    SILENT_HEARTBEATS,
     Assignment,
     ErrorMessage,
     Hello,
@@ -47,8 +48,6 @@ from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.values import Frozen
 
-SILENT_HEARTBEATS = 3
-"""Heartbeat intervals without a message after which the gateway counts as lost."""
 SLOTS = 2
 """Number of untrained tasks that a client tries to hold, so that it can start the next one immediately."""
 AHEAD_S = 0.1

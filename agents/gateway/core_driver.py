@@ -1,13 +1,17 @@
-"""Run the gateway's core: pass it frames and events, call it when a deadline passes, and perform its effects."""
+"""Run the gateway's core: pass it frames and events, call it when a deadline passes, and perform its effects.
+
+The core, ``fedbus.agents.core.client_protocol``, decides about clients, tasks and updates, and does no I/O itself. An
+*effect* is an object that describes I/O that the core requests, such as ``SendMessage``. This module performs all
+effects, with the help of ``Spool`` for the files of uploads and of ``CommitPipeline`` for complete updates.
+"""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack, ExitStack, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -21,7 +25,7 @@ from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.client_protocol.run_list import RunList
-from fedbus.agents.core.schemas.events import Progress, RoundPlanned, TaskAssigned, UpdateRejected
+from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned
 from fedbus.agents.gateway.access import Access, LeaseSigner
 from fedbus.agents.gateway.commit_pipeline import CommitPipeline
 from fedbus.agents.gateway.object_cache import ObjectCache
@@ -37,16 +41,23 @@ from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.failures import raise_first
 from fedbus.bus.schemas.subjects import EVENTS, events_of_type
-from fedbus.bus.schemas.values import Frozen
-from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
+from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.bus.workers.consumer import EventDelivery
 
+log = logging.getLogger(__name__)
+DURABLE = "gateway"
+"""Name of the broker's consumer, which all gateways share: each task goes to one of them."""
+LAG_S = 10.0
+"""Seconds that a request waits for the gateway to read the stream. A healthy gateway lags by milliseconds."""
+PREFETCH_S = 0.5
+"""Seconds to load the examples of fetched tasks into the cache. After that, the clients download them themselves."""
 CAPACITY = 256
-"""Maximum number of waiting messages: four for each of the 64 tasks that a client may have. The four are the assignment
-and up to three objects."""
+"""Maximum number of messages that wait for one client: four for each of the 64 tasks that it may have. The four are the
+assignment and up to three objects."""
 
 
 class Outbox:
-    """Messages in order. A client that does not read them is disconnected when more than ``CAPACITY`` wait."""
+    """The messages to one client, in order. The client is disconnected when more than ``CAPACITY`` wait."""
 
     def __init__(self) -> None:
         self._waiting: deque[Frozen | bytes] = deque()
@@ -57,14 +68,14 @@ class Outbox:
         """Queue a message or an object; return False if the client is disconnected because it does not read."""
         if full := len(self._waiting) >= CAPACITY:
             self._waiting.clear()
-            self.close(*NOT_READING)
+            self.close(NOT_READING)
         self._waiting.append(message)
         self._changed.set()
         return not full
 
-    def close(self, code: int, reason: str) -> None:
+    def close(self, reason: CloseReason) -> None:
         """Close the connection after the queued messages. Only the first reason counts."""
-        self._close_reason = self._close_reason or CloseReason(code, reason)
+        self._close_reason = self._close_reason or reason
         self._changed.set()
 
     async def next(self) -> list[Frozen | bytes] | CloseReason:
@@ -80,36 +91,28 @@ class Outbox:
         return self._close_reason
 
 
-DURABLE = "gateway"
-"""Name of the broker's consumer, which all gateways share: each task goes to one of them."""
-LAG_S = 10.0
-"""Seconds that a request waits for the gateway to read the stream. A healthy gateway lags by milliseconds."""
-
-
 @dataclass
-class ConnectionState:
+class _Connection:
     """The I/O side of a connection. ``ClientSession`` is the core's side.
 
     Attributes:
-        resumed: set when the next frame of the connection may be processed. ``Hub.receive`` then checks whether the
+        resumed: set when the next frame of the connection may be processed. ``receive`` then checks whether the
             last frame is still being processed (``ClientSession.busy``).
         stack: closing it removes the callback for the end of the client's token.
     """
 
     outbox: Outbox
-    address: str
     since: datetime = field(default_factory=lambda: datetime.now(UTC))
     resumed: asyncio.Event = field(default_factory=asyncio.Event)
     stack: ExitStack = field(default_factory=ExitStack)
 
 
-class Hub:
-    """Runs the gateway core while the block of ``async with Hub(...)`` runs.
+class CoreDriver:
+    """Runs the gateway core while the block of ``async with CoreDriver(...)`` runs.
 
     Attributes:
         runs: the core's state of all runs.
-        run_list: summaries of all runs.
-        is_caught_up: True once the gateway has read all events of open runs that existed at its start.
+        documents: reads the datasets and manifests of runs.
     """
 
     def __init__(self, bus: Bus, settings: GatewaySettings) -> None:
@@ -124,7 +127,7 @@ class Hub:
         self.run_list = RunList()
         self.documents = RunDocuments(bus, self.runs, self.run_list)
         self.object_cache = ObjectCache(bus.objects)
-        self._connections: dict[ClientSession, ConnectionState] = {}
+        self._connections: dict[ClientSession, _Connection] = {}
         self._progressed = asyncio.Condition()
         """Notified after each event that was read."""
         self._earlier_tick = asyncio.Event()
@@ -137,7 +140,7 @@ class Hub:
 
     async def __aenter__(self) -> Self:
         async with AsyncExitStack() as opening:
-            consumer = await opening.enter_async_context(
+            self._consumer = await opening.enter_async_context(
                 self.bus.pull(
                     self.location.consumer(DURABLE),
                     events_of_type("task.assigned"),
@@ -146,13 +149,10 @@ class Hub:
                     max_ack_pending=self.settings.max_clients * MAX_SLOTS,
                 )
             )
-            self._runner = EffectRunner(
-                self.bus, self.location, consumer, self._spool, self.core, self.object_cache, self.reached
-            )
             # At an edge site, the tokens of the main fedbus must not give access to the site's examples.
             await opening.enter_async_context(self.access.following(None if self.location.site else self.bus))
             self._group = await opening.enter_async_context(asyncio.TaskGroup())
-            self._pipeline = CommitPipeline(self.bus, self._spool, self.core, self._group.create_task, self._resume)
+            self._pipeline = CommitPipeline(self.bus, self._spool, self._group.create_task, self._performed)
             opening.callback(self._stop)
             self._start_cancellable(self._follow())
             self._start_cancellable(self._tick())
@@ -173,16 +173,14 @@ class Hub:
             task.cancel()
 
     def _start_cancellable(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        if self._stopping:
+            coroutine.close()
+            return
         task = self._group.create_task(coroutine)
         self._cancellable.add(task)
         task.add_done_callback(self._cancellable.discard)
 
     # State for HTTP requests
-
-    @property
-    def is_caught_up(self) -> bool:
-        """True once the gateway has read all events of open runs that existed at its start."""
-        return self.core.is_caught_up
 
     async def reached(self, sequence: int, *, within_s: float = LAG_S) -> None:
         """Wait until all events up to ``sequence`` have been read.
@@ -225,7 +223,7 @@ class Hub:
     def connect(self, outbox: Outbox, address: str) -> ClientSession:
         """Register a new WebSocket connection, whose messages go to ``outbox``."""
         connection = self.core.presence.connected(address)
-        self._connections[connection] = ConnectionState(outbox, address)
+        self._connections[connection] = _Connection(outbox)
         return connection
 
     async def receive(self, connection: ClientSession, frame: str | bytes) -> float:
@@ -239,11 +237,7 @@ class Hub:
         while connection.busy:
             state.resumed.clear()
             await state.resumed.wait()
-        return self.core.presence.pause_s(connection, len(frame), time.monotonic())
-
-    def timeout_s(self, connection: ClientSession) -> float:
-        """Return how many seconds the client may be silent. During the handshake, return how long that may take."""
-        return self.core.presence.timeout_s(connection)
+        return connection.pause_s(len(frame), time.monotonic())
 
     def timed_out(self, connection: ClientSession) -> None:
         """Close a connection that exceeded ``timeout_s``."""
@@ -271,7 +265,7 @@ class Hub:
         async with self.bus.follow(EVENTS, after=start.after) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
-                    self.core.caught_up()
+                    self.core.pool.caught_up()
                 else:
                     self.run_list.fold(item)
                     if isinstance(data := item.event.data, RoundPlanned) and self.core.is_caught_up:
@@ -321,22 +315,25 @@ class Hub:
                 data = self.object_cache.peek(ref)
                 if (state := self._connections.get(connection)) is not None and data:
                     state.outbox.send(data)
-            case effects.CloseConnection(connection, code, reason):
+            case effects.CloseConnection(connection, reason):
                 if (state := self._connections.get(connection)) is not None:
-                    state.outbox.close(code, reason)
+                    state.outbox.close(reason)
             case effects.CheckToken(connection, hello):
                 self._group.create_task(self._check_token(connection, hello))
+            case effects.FetchTasks(count, wait_s):
+                self._start_cancellable(self._fetch(count, wait_s))
+            case effects.AckTask() | effects.ReturnTask() | effects.ExtendAckWait():
+                self._group.create_task(_answer_broker(effect))
+            case effects.AwaitSequence():
+                self._start_cancellable(self._perform(effect))
             case effects.CommitUpdate():
                 self._pipeline.commit(effect)
             case effects.CloseUpload(upload):
                 self._spool.close(upload)
             case effects.DeleteSpooled(lease):
                 self._spool.delete(lease)
-            case effects.FetchTasks() | effects.AwaitSequence():
-                if not self._stopping:
-                    self._start_cancellable(self._run(effect))
             case _:
-                self._group.create_task(self._run(effect))
+                self._group.create_task(self._perform(effect))
 
     async def _check_token(self, connection: ClientSession, hello: Hello) -> None:
         presence, state = self.core.presence, self._connections.get(connection)
@@ -348,7 +345,7 @@ class Hub:
             self._start_effects()
 
         try:
-            grant = await self.access.check(hello.token, "train", state.address)
+            grant = await self.access.check(hello.token, "train", connection.address)
             # The client may hold leases from another gateway process. Their signatures show that they are genuine.
             may_bring = self.core.pool.may_bring
             unknown = [lease for lease in dict.fromkeys(hello.resume) if may_bring(hello.client, lease)]
@@ -362,124 +359,72 @@ class Hub:
         self._start_effects()
         state.resumed.set()
 
-    async def _run(self, effect: effects.Effect) -> None:
-        waited = await self._runner.run(effect)
-        self._resume([waited] if waited is not None else [])
-
-    def _resume(self, connections: Iterable[ClientSession]) -> None:
-        """Start the effects that follow from a result, and let connections continue that waited for it."""
-        self._start_effects()
-        for connection in connections:
-            if (state := self._connections.get(connection)) is not None:
-                state.resumed.set()
-
-
-log = logging.getLogger(__name__)
-PREFETCH_S = 0.5
-"""Seconds to load the examples of fetched tasks into the cache. After that, the clients download them themselves."""
-
-
-class EffectRunner:
-    """Performs effects, several at the same time, and reports their results to the core.
-
-    Args:
-        reached: waits until the gateway has read the stream up to a sequence; ``TimeoutError`` if that takes too long.
-    """
-
-    def __init__(
-        self,
-        bus: Bus,
-        location: Location,
-        consumer: PullConsumer,
-        spool: Spool,
-        core: GatewayCore,
-        object_cache: ObjectCache,
-        reached: Callable[[int], Awaitable[None]],
-    ) -> None:
-        self._bus = bus
-        self._location = location
-        self._consumer = consumer
-        self._spool = spool
-        self._core = core
-        self._object_cache = object_cache
-        self._reached = reached
-
-    async def run(self, effect: effects.Effect) -> ClientSession | None:
-        """Perform an effect and return the connection that waited for it, if any."""
-        core = self._core
-        match effect:
-            case effects.FetchTasks(count, wait_s):
-                deliveries = await self._fetch(count, wait_s)
-                crash_point("gateway.delivered")
-                core.fetched(deliveries, time.monotonic())
-                crash_point("gateway.leased")
-            case effects.AckTask(EventDelivery() as delivery):
-                # If the acknowledgement is lost, the broker delivers the task again, and the core sees that it is over.
-                await delivery.ack(noted=False)
-            case effects.ReturnTask(EventDelivery() as delivery, delay_s):
-                await delivery.nak(delay_s)
-            case effects.ExtendAckWait(deliveries):
-                for task in deliveries:
-                    if isinstance(task, EventDelivery):
-                        await task.in_progress()
-            case effects.PublishProgress(connection, progress):
-                await self._publish_progress(progress)
-                core.progress_published(connection)
-                return connection
-            case effects.AwaitSequence(connection, _, sequence):
-                in_time = await self._await_sequence(sequence)
-                core.sequence_reached(effect, time.monotonic(), in_time=in_time)
-                return connection
-            case effects.OpenUpload(upload):
-                core.upload_opened(upload, self._spool.open(upload), time.monotonic())
-                return upload.connection
-            case effects.WriteChunk(upload, offset, data):
-                core.chunk_written(upload, await self._spool.write(upload, offset, data), time.monotonic())
-                return upload.connection
-            case effects.PublishRejection(event, _, asker):
-                # If ``written`` is False, the event must not be published. The core continues as if it had been.
-                published = not effect.written or await self._publish_rejection(event)
-                core.commits.rejected(effect, time.monotonic(), published=published)
-                return asker
-        return None
-
-    async def _fetch(self, count: int, wait_s: float) -> list[EventDelivery]:
-        """Fetch tasks. Acknowledge those of users at other sites, whose own gateways assign them."""
+    async def _fetch(self, count: int, wait_s: float) -> None:
+        """Fetch tasks for the core. Acknowledge those of users at other sites, whose own gateways assign them."""
         here: list[EventDelivery] = []
         elsewhere: list[EventDelivery] = []
+        needed: list[Ref] = []
         for delivery in await self._consumer.fetch(count, wait_s):
             task = delivery.stored.event.data
-            (here if isinstance(task, TaskAssigned) and self._location.has(task.shard) else elsewhere).append(delivery)
+            if isinstance(task, TaskAssigned) and self.location.has(task.shard):
+                here.append(delivery)
+                needed += (ref for ref in (task.shard, task.state) if ref is not None)
+            else:
+                elsewhere.append(delivery)
         await gather_or_cancel(delivery.ack(noted=False) for delivery in elsewhere)
-        if any(connection.takes_objects for _, connection in self._core.clients):
-            tasks = [delivery.stored.event.data for delivery in here]
-            with contextlib.suppress(TimeoutError):
+        if any(connection.takes_objects for _, connection in self.core.clients):
+            with suppress(TimeoutError):
                 async with asyncio.timeout(PREFETCH_S):
-                    refs = (ref for task in tasks if isinstance(task, TaskAssigned) for ref in (task.shard, task.state))
-                    await self._object_cache.prefetch(ref for ref in refs if ref is not None)
-        return here
+                    await self.object_cache.prefetch(needed)
+        crash_point("gateway.delivered")
+        self.core.fetched(here, time.monotonic())
+        crash_point("gateway.leased")
+        self._start_effects()
 
-    async def _publish_rejection(self, rejected: UpdateRejected) -> bool:
-        """Publish a rejection. Return whether the stream has one for this lease now."""
-        try:
-            await self._bus.publish(rejected)
-        except ConflictingEventError:
-            # Another process has published one with another reason, and may have died before it answered the client.
-            log.info("this lease's rejection was published before", extra={"run": rejected.run})
-        except Exception:
-            log.exception("could not publish a rejection", extra={"run": rejected.run})
-            return False
-        return True
+    async def _perform(self, step: effects.Step) -> None:
+        result: effects.Result = None
+        match step:
+            case effects.OpenUpload(upload):
+                result = self._spool.open(upload)
+            case effects.WriteChunk(upload, offset, data):
+                result = await self._spool.write(upload, offset, data)
+            case effects.AwaitSequence(_, sequence):
+                try:
+                    await self.reached(sequence)
+                except TimeoutError as error:
+                    result = error
+            case effects.PublishProgress(_, progress):
+                try:
+                    await self.bus.publish_live(progress)
+                except Exception:
+                    log.exception("could not publish progress", extra={"run": progress.run})
+            case effects.PublishRejection(rejected, written=True):
+                try:
+                    await self.bus.publish(rejected)
+                except ConflictingEventError:
+                    # Another process has published one with another reason, and may have died before its answer.
+                    log.info("this lease's rejection was published before", extra={"run": rejected.run})
+                except Exception as error:
+                    log.exception("could not publish a rejection", extra={"run": rejected.run})
+                    result = error
+        self._performed(step, result)
 
-    async def _publish_progress(self, progress: Progress) -> None:
-        try:
-            await self._bus.publish_live(progress)
-        except Exception:
-            log.exception("could not publish progress", extra={"run": progress.run})
+    def _performed(self, step: effects.Step, result: effects.Result) -> None:
+        """Report a result to the core, start the effects that follow, and wake the connection that waited."""
+        connection = self.core.performed(step, result, time.monotonic())
+        self._start_effects()
+        if connection is not None and (state := self._connections.get(connection)) is not None:
+            state.resumed.set()
 
-    async def _await_sequence(self, sequence: int) -> bool:
-        try:
-            await self._reached(sequence)
-        except TimeoutError:
-            return False
-        return True
+
+async def _answer_broker(effect: effects.AckTask | effects.ReturnTask | effects.ExtendAckWait) -> None:
+    match effect:
+        case effects.AckTask(EventDelivery() as delivery):
+            # If the acknowledgement is lost, the broker delivers the task again, and the core sees that it is over.
+            await delivery.ack(noted=False)
+        case effects.ReturnTask(EventDelivery() as delivery, delay_s):
+            await delivery.nak(delay_s)
+        case effects.ExtendAckWait(deliveries):
+            for task in deliveries:
+                if isinstance(task, EventDelivery):
+                    await task.in_progress()

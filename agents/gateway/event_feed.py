@@ -12,7 +12,7 @@ from starlette.types import Receive, Scope, Send
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.core.schemas.events import Progress, RunStarted
 from fedbus.agents.gateway.access import GRANT, refusal
-from fedbus.agents.gateway.core_driver import Hub
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import CaughtUp
 from fedbus.bus.schemas.subjects import events_of, filter_of
@@ -41,11 +41,11 @@ class EventFeed:
     stays open, because a browser's ``EventSource`` does not reconnect after an error. With ``?wait=0`` the status is
     404 instead."""
 
-    def __init__(self, hub: Hub, stop: asyncio.Event) -> None:
-        self._hub = hub
-        self._bus = hub.bus
-        self._max_watchers = hub.settings.max_watchers
-        self._max_token_watchers = hub.settings.max_token_watchers
+    def __init__(self, driver: CoreDriver, stop: asyncio.Event) -> None:
+        self._driver = driver
+        self._bus = driver.bus
+        self._max_watchers = driver.settings.max_watchers
+        self._max_token_watchers = driver.settings.max_token_watchers
         self._stop = stop
         self.watchers = 0
 
@@ -104,7 +104,7 @@ class EventFeed:
                     await queue.put(f"event: caught-up\ndata: {since}\n\n")
                     continue
                 # The reader may request the event's objects next. The gateway must know by then which ones are secret.
-                await self._hub.reached(item.sequence, within_s=LAG_S)
+                await self._driver.reached(item.sequence, within_s=LAG_S)
                 await queue.put(f"id: {item.sequence}\ndata: {item.event.to_json().decode()}\n\n")
 
     async def _queue_progress(self, run: str, queue: asyncio.Queue[str]) -> None:

@@ -13,7 +13,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.gateway.access import GRANT, refusal
-from fedbus.agents.gateway.core_driver import Hub
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
@@ -62,28 +62,28 @@ class Objects:
     Objects that clients may not read, such as held-out examples, get the same response as missing objects.
     """
 
-    def __init__(self, hub: Hub) -> None:
-        self._hub = hub
-        self._bus = hub.bus
-        self._location = hub.location
+    def __init__(self, driver: CoreDriver) -> None:
+        self._driver = driver
+        self._bus = driver.bus
+        self._location = driver.location
         self._refs: OrderedDict[str, Ref] = OrderedDict()
-        self._cache = hub.object_cache
+        self._cache = driver.object_cache
         self.served_bytes = 0
 
     async def __call__(self, request: Request) -> Response:
         """Serve one GET or HEAD request."""
         sha256 = request.path_params["sha256"]
-        if not self._hub.is_caught_up:
+        if not self._driver.core.is_caught_up:
             return _not_ready()
         if not _SHA256.fullmatch(sha256):
             return _missing()
-        if self._hub.runs.is_secret(sha256) is None:
+        if self._driver.runs.is_secret(sha256) is None:
             # No open run needs the object. Whether it is secret depends on finished runs.
             try:
-                await self._hub.recalled()
+                await self._driver.recalled()
             except TimeoutError:
                 return _not_ready()
-        if self._hub.runs.is_secret(sha256):
+        if self._driver.runs.is_secret(sha256):
             return _missing()
         try:
             ref = await self._find(sha256)

@@ -22,7 +22,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
-from fedbus.agents.gateway.core_driver import Hub
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError
 from fedbus.agents.gateway.request_body import Body, OrderError, read_body
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -109,15 +109,15 @@ class Invitation(Body):
 class RunControl:
     """The HTTP endpoints that manage runs. All of them require the role ``admin``."""
 
-    def __init__(self, hub: Hub, data: DataFolder) -> None:
-        self._hub = hub
+    def __init__(self, driver: CoreDriver, data: DataFolder) -> None:
+        self._driver = driver
         self._data = data
-        self._password = hub.settings.operator_password
+        self._password = driver.settings.operator_password
 
     @property
     def allowed(self) -> bool:
         """True if the gateway can publish as the operator."""
-        return may_manage_runs(self._settings(), self._hub.settings)
+        return may_manage_runs(self._settings(), self._driver.settings)
 
     async def form(self, request: Request) -> Response:
         """Return the form's fields for a new run.
@@ -181,7 +181,7 @@ class RunControl:
     async def invite(self, request: Request) -> Response:
         """Return a URL for other devices, with a token for training that expires after ``INVITED_H`` hours."""
         invitation = await read_body(request, Invitation)
-        address = reachable(invitation.address, self._hub.settings.host)
+        address = reachable(invitation.address, self._driver.settings.host)
         until = datetime.now(UTC) + timedelta(hours=INVITED_H)
         token, record = new_token(
             "train", note="invited in the dashboard", limits=TokenLimits(clients=INVITED_CLIENTS), expires=until
@@ -211,7 +211,7 @@ class RunControl:
             valid_token(name or "any")
         except FedbusError as error:
             return error.hint
-        return "a run with this name exists" if name in self._hub.run_list else ""
+        return "a run with this name exists" if name in self._driver.run_list else ""
 
     async def _like(self, new: NewRun) -> RunStarted | RunSources | None:
         """Return the ``run.started`` event of the run that the form is based on, or the folders of uploaded data.
@@ -235,14 +235,14 @@ class RunControl:
             return started
         if chosen not in MODELS:
             raise OrderError(f"a run cannot start with {chosen!r}", hint=f"choose one of {', '.join(MODELS)}")
-        available = await find_models(self._hub.bus, started)
+        available = await find_models(self._driver.bus, started)
         return started.model_copy(update={"base_model": available.models[available.pick(MODELS[chosen])]})
 
     async def _started(self, run: str) -> RunStarted:
-        return await find_run(self._hub.bus, run)
+        return await find_run(self._driver.bus, run)
 
     def _settings(self) -> BusSettings:
-        return self._hub.bus.connection.settings
+        return self._driver.bus.connection.settings
 
     async def _as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
         if not self.allowed:

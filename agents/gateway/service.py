@@ -1,4 +1,4 @@
-"""Start and stop the gateway: its port, its web server and its hub."""
+"""Start and stop the gateway: its port, its web server and the driver of its core."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 from fedbus.agents.core.client_protocol.messages import MAX_FRAME_BYTES
 from fedbus.agents.gateway.connection_limits import ConnectionLimits
-from fedbus.agents.gateway.core_driver import Hub
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.data_control import DataControl
 from fedbus.agents.gateway.run_control import may_manage_runs
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -53,11 +53,11 @@ async def running_gateway(bus: Bus, settings: GatewaySettings) -> AsyncIterator[
     )
     hint = "set FEDBUS_GATEWAY_PORT to a free port, or to 0 to get one"
     with listening(settings.host, settings.port, scheme="https" if tls else "http", hint=hint) as listener:
-        hub = Hub(bus, settings)
+        driver = CoreDriver(bus, settings)
         data = DataControl(settings, may_manage_runs=may_manage_runs(bus.connection.settings, settings))
-        app = application(hub, data, stop)
+        app = application(driver, data, stop)
         async with (
-            hub,
+            driver,
             data.running(),
             serving(
                 app,
@@ -75,7 +75,7 @@ async def running_gateway(bus: Bus, settings: GatewaySettings) -> AsyncIterator[
             try:
                 yield listener.url
             finally:
-                hub.close_all()
+                driver.close_all()
 
 
 def _tls(settings: GatewaySettings) -> ssl.SSLContext | None:

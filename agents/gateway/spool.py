@@ -48,8 +48,8 @@ class Spool:
         directory.mkdir(parents=True, exist_ok=True)
         self._delete_abandoned()
 
-    def open(self, upload: Upload) -> int | None:
-        """Open the upload's file and return how many bytes it has; None if the disk fails.
+    def open(self, upload: Upload) -> int | OSError:
+        """Open the upload's file and return how many bytes it has, or the error of the disk.
 
         Files of the same lease with another digest are deleted. A file that is longer than the update is emptied.
         """
@@ -57,7 +57,7 @@ class Spool:
             offset = self._open(upload)
         except OSError as error:
             log.error("cannot open a file of the spool: %s", error, extra=upload.lease.about)
-            return None
+            return error
         crash_point("gateway.upload_begun")
         return offset
 
@@ -81,8 +81,8 @@ class Spool:
         self._files[upload] = file
         return size
 
-    async def write(self, upload: Upload, offset: int, chunk: memoryview) -> int | None:
-        """Write a chunk and return the offset after it; None if the disk fails."""
+    async def write(self, upload: Upload, offset: int, chunk: memoryview) -> int | OSError:
+        """Write a chunk and return the offset after it, or the error of the disk."""
         try:
             if len(chunk) <= _INLINE:
                 _write(self._files[upload], offset, chunk)
@@ -90,7 +90,7 @@ class Spool:
                 await asyncio.to_thread(_write, self._files[upload], offset, chunk)
         except OSError as error:
             log.error("cannot write to the spool: %s", error, extra=upload.lease.about)
-            return None
+            return error
         crash_point("gateway.chunk_written")
         return offset + len(chunk)
 

@@ -23,7 +23,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import Grant
 from fedbus.agents.gateway.access import GRANT, aborted_with_token
-from fedbus.agents.gateway.core_driver import Hub
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.data_control import DataControl
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.objects import Objects
@@ -221,32 +221,29 @@ class WithHeaders:
         await self._app(scope, receive, with_headers if scope["type"] == "http" else send)
 
 
-def metric_values(hub: Hub, objects: Objects, feed: EventFeed) -> list[MetricValue]:
+def metric_values(driver: CoreDriver, objects: Objects, feed: EventFeed) -> list[MetricValue]:
     """Return the gateway's own metrics."""
-    now = hub.core.statistics()
+    core, pool, updates = driver.core, driver.core.pool, driver.core.updates
     gauges = {
-        "clients": (now.clients, "connected clients"),
-        "leases": (now.leases, "tasks that clients work on"),
-        "task_requests": (now.task_requests, "requests of clients that wait for a task"),
-        "ready": (now.task_requests, "earlier name of fedbus_gateway_task_requests"),
-        "spooled_bytes": (now.spooled_bytes, "announced bytes of unfinished uploads"),
+        "clients": (len(core.clients), "connected clients"),
+        "leases": (len(pool.leases), "tasks that clients work on"),
+        "task_requests": (len(pool.scheduler), "requests of clients that wait for a task"),
+        "ready": (len(pool.scheduler), "earlier name of fedbus_gateway_task_requests"),
+        "spooled_bytes": (core.uploads.reserved_bytes, "announced bytes of unfinished uploads"),
         "watchers": (feed.watchers, "open event feeds"),
-        "sequence": (hub.runs.sequence, "sequence of the latest event that the gateway has read"),
+        "sequence": (driver.runs.sequence, "sequence of the latest event that the gateway has read"),
     }
     counters = {
-        "granted": (now.granted, "tasks assigned to clients"),
-        "returned": (now.returned, "leases that ended before their task was over"),
-        "accepted": (now.accepted, "updates accepted"),
-        "rejected": (now.rejected, "updates rejected as invalid"),
+        "granted": (pool.granted, "tasks assigned to clients"),
+        "returned": (pool.returned, "leases that ended before their task was over"),
+        "accepted": (updates.accepted, "updates accepted"),
+        "rejected": (updates.rejected_count, "updates rejected as invalid"),
         "rejections_unrecorded": (
-            now.rejections_unrecorded,
+            updates.unrecorded,
             "rejections without an event, because the run is over or the task already has enough such events",
         ),
-        "unwritten": (
-            now.rejections_unrecorded,
-            "earlier name of fedbus_gateway_rejections_unrecorded_total",
-        ),
-        "uploaded_bytes": (now.uploaded_bytes, "bytes of updates received from clients"),
+        "unwritten": (updates.unrecorded, "earlier name of fedbus_gateway_rejections_unrecorded_total"),
+        "uploaded_bytes": (core.uploads.received_bytes + updates.whole_bytes, "bytes of updates received from clients"),
         "served_bytes": (objects.served_bytes, "bytes of objects sent to clients"),
     }
     return [
@@ -266,32 +263,32 @@ def transport_security(settings: GatewaySettings) -> dict[str, str]:
     return {"Strict-Transport-Security": f"max-age={settings.hsts_s}"}
 
 
-def application(hub: Hub, data: DataControl, stop: asyncio.Event) -> ASGIApp:
+def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> ASGIApp:
     """Return the application; ``stop`` ends its event feeds, which would otherwise keep the server from stopping."""
-    settings = hub.settings
-    objects = Objects(hub)
-    feed = EventFeed(hub, stop)
-    run_control = RunControl(hub, data.folder)
-    source = MetricSource(lambda: metric_values(hub, objects, feed), lambda: hub.is_caught_up)
+    settings = driver.settings
+    objects = Objects(driver)
+    feed = EventFeed(driver, stop)
+    run_control = RunControl(driver, data.folder)
+    source = MetricSource(lambda: metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
     async def runs(_: Request) -> Response:
         try:
-            await hub.recalled()
+            await driver.recalled()
         except TimeoutError:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
-        return JSONResponse(hub.run_list.as_json())
+        return JSONResponse(driver.run_list.as_json())
 
     async def standardisation(request: Request) -> Response:
-        scaling = await hub.documents.standardisation(request.path_params["run"])
+        scaling = await driver.documents.standardisation(request.path_params["run"])
         return JSONResponse(scaling and scaling.model_dump(mode="json"))
 
     async def schema(request: Request) -> Response:
-        table = await hub.documents.schema(request.path_params["run"])
+        table = await driver.documents.schema(request.path_params["run"])
         return JSONResponse(table and table.model_dump(mode="json"))
 
     async def clients(_: Request) -> Response:
-        return JSONResponse(hub.client_list())
+        return JSONResponse(driver.client_list())
 
     async def me(request: Request) -> Response:
         grant: Grant = request.scope[GRANT]
@@ -304,7 +301,7 @@ def application(hub: Hub, data: DataControl, stop: asyncio.Event) -> ASGIApp:
     async def not_built(_: Request) -> Response:
         return HTMLResponse(NOT_BUILT.format(directory=settings.static_dir.name), 503)
 
-    guard, endpoint = hub.access.guard, request_response
+    guard, endpoint = driver.access.guard, request_response
     dashboard: BaseRoute = Route("/", not_built)
     if (settings.static_dir / "index.html").is_file():
         dashboard = Mount("/", DashboardFiles(directory=settings.static_dir, html=True))
@@ -313,7 +310,7 @@ def application(hub: Hub, data: DataControl, stop: asyncio.Event) -> ASGIApp:
         return Route(path, guard("admin", endpoint(run_control.reporting_errors(handler))), methods=[method])
 
     routes = [
-        *Telemetry("gateway", [source], hub.bus).routes(guard=partial(guard, "watch")),
+        *Telemetry("gateway", [source], driver.bus).routes(guard=partial(guard, "watch")),
         Route("/me", guard("watch", endpoint(me))),
         control("/runs/new", run_control.form, "GET"),
         control("/runs/check", run_control.check),
@@ -334,7 +331,7 @@ def application(hub: Hub, data: DataControl, stop: asyncio.Event) -> ASGIApp:
         Route("/runs/{run}/schema", guard("train", endpoint(schema))),
         Route("/objects/{sha256}", guard("watch", aborted_with_token(endpoint(objects.__call__)))),
         Route("/clients", guard("admin", endpoint(clients))),
-        WebSocketRoute("/ws", ClientSocket(hub).__call__),
+        WebSocketRoute("/ws", ClientSocket(driver).__call__),
         Route("/ws", not_upgraded),
         # Earlier names of paths above, for dashboards that were opened before an upgrade.
         control("/form", run_control.form, "GET"),
@@ -344,5 +341,5 @@ def application(hub: Hub, data: DataControl, stop: asyncio.Event) -> ASGIApp:
     ]
     headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | transport_security(settings)
     names = own_names(settings.host, settings.hosts)
-    served = HostGuard(Starlette(routes=routes), names, POST_PATHS, is_open=lambda: hub.access.table.is_open)
+    served = HostGuard(Starlette(routes=routes), names, POST_PATHS, is_open=lambda: driver.access.table.is_open)
     return WithHeaders(served, headers)

@@ -17,7 +17,7 @@ from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.messages import frames_of
 from fedbus.agents.gateway.access import address_of
 from fedbus.agents.gateway.connection_limits import MIN_HOLD_S, AddressQueue
-from fedbus.agents.gateway.core_driver import Hub, Outbox
+from fedbus.agents.gateway.core_driver import CoreDriver, Outbox
 from fedbus.agents.gateway.uvicorn_protocols import deliver_received_frames
 from fedbus.agents.runtime.tasks import background
 
@@ -68,13 +68,13 @@ class PendingHandshakes:
 class ClientSocket:
     """The WebSocket endpoint for all clients."""
 
-    def __init__(self, hub: Hub) -> None:
-        self._hub = hub
-        self._pending = PendingHandshakes(min(MAX_PENDING, hub.settings.max_connections // 2), MIN_HOLD_S)
+    def __init__(self, driver: CoreDriver) -> None:
+        self._driver = driver
+        self._pending = PendingHandshakes(min(MAX_PENDING, driver.settings.max_connections // 2), MIN_HOLD_S)
 
     async def __call__(self, socket: WebSocket) -> None:
         """Serve one connection until it ends."""
-        settings, address = self._hub.settings, address_of(socket.scope)
+        settings, address = self._driver.settings, address_of(socket.scope)
         if not origin_allowed(socket, settings.origins):
             await socket.close(1008)
             return
@@ -83,7 +83,7 @@ class ClientSocket:
         try:
             await socket.accept()
             outbox = Outbox()
-            connection = self._hub.connect(outbox, address)
+            connection = self._driver.connect(outbox, address)
             async with background(_write(socket, outbox, connection)):
                 if await self._handshake(socket, connection, evicted):
                     self._pending.leave(evicted, address)
@@ -94,14 +94,14 @@ class ClientSocket:
         finally:
             self._pending.leave(evicted, address)
             if connection is not None:
-                self._hub.disconnect(connection)
+                self._driver.disconnect(connection)
 
     async def _handshake(self, socket: WebSocket, connection: ClientSession, evicted: asyncio.Event) -> bool:
         """Read until the client is welcomed, and return whether it is. Other messages do not extend the timeout."""
         reading = asyncio.create_task(self._read(socket, connection, until_welcomed=True))
         leaving = asyncio.create_task(evicted.wait())
         try:
-            timeout_s = self._hub.timeout_s(connection)
+            timeout_s = self._driver.core.presence.timeout_s(connection)
             await asyncio.wait({reading, leaving}, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
             if evicted.is_set():
                 # A hello that has arrived still counts, and so does one whose token is being checked.
@@ -126,7 +126,9 @@ class ClientSocket:
         """Process frames until the connection ends (False) or, if requested, until the client is welcomed (True)."""
         while not (until_welcomed and connection.welcomed):
             try:
-                async with asyncio.timeout(None if until_welcomed else self._hub.timeout_s(connection)):
+                async with asyncio.timeout(
+                    None if until_welcomed else self._driver.core.presence.timeout_s(connection)
+                ):
                     event = await socket.receive()
             except TimeoutError:
                 await self._close_silent(socket, connection)
@@ -135,12 +137,12 @@ class ClientSocket:
                 return False
             text = event.get("text")
             frame = text if text is not None else event.get("bytes") or b""
-            if wait_s := await self._hub.receive(connection, frame):
+            if wait_s := await self._driver.receive(connection, frame):
                 await asyncio.sleep(wait_s)
         return True
 
     async def _close_silent(self, socket: WebSocket, connection: ClientSession) -> None:
-        self._hub.timed_out(connection)
+        self._driver.timed_out(connection)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_S):
                 while (await socket.receive())["type"] != "websocket.disconnect":

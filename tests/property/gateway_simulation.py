@@ -145,7 +145,7 @@ class Simulation:
                 assert connection not in self.closed, "a message follows the end of the connection"
                 if connection in self.clients:
                     self.receive(self.clients[connection], message)
-            case effects.CloseConnection(connection, _, _):
+            case effects.CloseConnection(connection):
                 self.closed.add(connection)
                 self.clients.pop(connection, None)
             case effects.CheckToken(connection, hello):
@@ -202,30 +202,30 @@ class Simulation:
                 case effects.ExtendAckWait(deliveries):
                     for delivery in deliveries:
                         self.broker.postpone(delivery.stored, self.now + ACK_WAIT_S)
-                case effects.PublishProgress(connection, _):
-                    core.progress_published(connection)
+                case effects.PublishProgress():
+                    core.performed(effect, None, self.now)
                 case effects.AwaitSequence():
-                    core.sequence_reached(effect, self.now, in_time=core.runs.sequence >= effect.sequence)
+                    core.performed(effect, None if core.runs.sequence >= effect.sequence else TimeoutError(), self.now)
                 case effects.OpenUpload(upload):
-                    offset = None if fails else self.disk.open_file(upload)
+                    offset = OSError() if fails else self.disk.open_file(upload)
                     self.may_crash()
-                    core.upload_opened(upload, offset, self.now)
+                    core.performed(effect, offset, self.now)
                 case effects.WriteChunk(upload, offset, data):
-                    written = None if fails else self.disk.write(upload, offset, data)
+                    written = OSError() if fails else self.disk.write(upload, offset, data)
                     self.may_crash()
-                    core.chunk_written(upload, written, self.now)
+                    core.performed(effect, written, self.now)
                 case effects.CommitUpdate():
                     # Half of the failures come after the event was published, as if the broker's answer was lost.
                     fails_early = fails and effect.upload.number % 2 == 0
                     error = None if fails_early else self.commit(effect)
                     self.pending.append(CommitResult(effect, OSError("failed") if fails else error))
                 case CommitResult(commit, error):
-                    core.commits.committed(commit, error)
+                    core.performed(commit, error, self.now)
                 case effects.PublishRejection(event, _, _, written):
                     if written and not fails:
                         self.publish(event)
                     self.may_crash()
-                    core.commits.rejected(effect, self.now, published=not (written and fails))
+                    core.performed(effect, OSError() if written and fails else None, self.now)
         except _Crash:
             self.start_process()
         self.start_effects()
@@ -277,7 +277,7 @@ class Simulation:
     def read_event(self) -> None:
         """Let the gateway read the next event, or notice that it has caught up."""
         if self.read == self.caught_up_at and not self.core.is_caught_up:
-            self.core.caught_up()
+            self.core.pool.caught_up()
         elif self.read < len(self.stream.events):
             self.read += 1
             self.core.event_read(self.stream.events[self.read - 1])

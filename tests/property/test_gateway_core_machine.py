@@ -17,8 +17,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from fedbus.agents.core.client_protocol import effects
-from fedbus.agents.core.client_protocol import updates as commits
+from fedbus.agents.core.client_protocol import effects, updates
 from fedbus.agents.core.client_protocol.access import Grant
 from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS
 from fedbus.agents.core.client_protocol.messages import (
@@ -283,7 +282,7 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
                     awaited.add(upload.connection)
                     in_spool.add(upload.lease.id)
         committing = {lease.id for lease in self.leases if lease.committing}
-        assert committing == deciding or (deciding < committing and chunked_commits == commits.PARALLEL)
+        assert committing == deciding or (deciding < committing and chunked_commits == updates.PARALLEL)
         for connection in self.clients:
             queued = any(upload.lease.id in in_spool for upload in connection.uploads.values())
             assert not connection.busy or connection in awaited or queued
@@ -293,7 +292,7 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
             for upload in client.connection.uploads.values()
             if not upload.void
         ]
-        assert self.core.statistics().spooled_bytes == sum(upload.progress.size for upload in uploads)
+        assert self.core.uploads.reserved_bytes == sum(upload.progress.size for upload in uploads)
         if not in_spool:
             assert {upload for upload in self.disk.open if upload.lease.id not in committing} == set(uploads)
 
@@ -371,6 +370,6 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
 
 
 def test_no_task_is_lost_stuck_or_assigned_three_times_whatever_happens(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(commits, "PARALLEL", 1)
-    monkeypatch.setattr(commits, "MAX_WHOLE_BYTES", 16)
+    monkeypatch.setattr(updates, "PARALLEL", 1)
+    monkeypatch.setattr(updates, "MAX_WHOLE_BYTES", 16)
     run_state_machine_as_test(GatewayMachine, settings=settings(max_examples=examples(50), stateful_step_count=80))

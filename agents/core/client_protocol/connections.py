@@ -50,6 +50,11 @@ class ClientSession:
     pushed: dict[str, None] = field(default_factory=dict)
 
     @property
+    def client(self) -> str:
+        """The client's name; empty until the gateway accepts the client."""
+        return self.hello.client if self.hello is not None else ""
+
+    @property
     def token(self) -> str:
         """Name of the token's grant. Until the client is accepted, this is ``open``, as for clients without a token."""
         return self.grant.name if self.grant is not None else OPEN
@@ -77,6 +82,11 @@ class ClientSession:
     def welcomed(self) -> bool:
         """True once the gateway has accepted the client's ``hello``."""
         return self.hello is not None
+
+    def pause_s(self, size: int, now: float) -> float:
+        """Return how many seconds to wait after a frame of ``size`` bytes before reading the next one."""
+        wait_s = self.rate_limit.delay(1, now)
+        return max(wait_s, self.grant.rate_limit.delay(size, now)) if self.grant else wait_s
 
 
 @dataclass(eq=False)
@@ -137,8 +147,8 @@ class ClientRegistry:
         """Return the client's connection, or None if it is not connected."""
         return self._clients.get(name)
 
-    def admit(self, connection: ClientSession, hello: Hello, grant: Grant, now: float) -> ClientSession | None:
-        """Register a connection and return the older one with the same name, which it replaces.
+    def admit(self, connection: ClientSession, hello: Hello, grant: Grant, now: float) -> None:
+        """Register a connection. It replaces an older one with the same name.
 
         Raises:
             ProtocolError: the client is banned, or the gateway or the token has no free connection.
@@ -148,27 +158,25 @@ class ClientRegistry:
             count, until = self._rejections.get(key, (0, 0.0))
             if count >= limit and now < until:
                 reason = f"too many updates were rejected; reconnect in {math.ceil(until - now)} s"
-                raise ProtocolError("shut_out", reason, fatal=True)
+                raise ProtocolError("shut_out", reason)
         older = self._clients.get(name)
         if older is None and len(self._clients) >= self._limits.max_clients:
-            raise ProtocolError("full", "the gateway has the maximum number of clients", fatal=True)
-        same_grant = older is not None and older.grant is grant
-        if not same_grant:
+            raise ProtocolError("full", "the gateway has the maximum number of clients")
+        if older is None or older.grant is not grant:
             try:
                 grant.enter()
             except AccessRefusedError as error:
-                raise ProtocolError(error.code, error.message, fatal=True) from None
-        if older is not None and older.grant is not None and not same_grant:
-            older.grant.leave()
+                raise ProtocolError(error.code, error.message) from None
+            if older is not None and older.grant is not None:
+                older.grant.leave()
         connection.hello, connection.grant = hello, grant
         self._clients[name] = connection
-        return older
 
     def remove(self, connection: ClientSession) -> bool:
         """Remove a closed connection; return False if it was not registered or a newer one has replaced it."""
-        if connection.hello is None or self._clients.get(connection.hello.client) is not connection:
+        if self._clients.get(connection.client) is not connection:
             return False
-        del self._clients[connection.hello.client]
+        del self._clients[connection.client]
         if connection.grant is not None:
             connection.grant.leave()
         return True

@@ -1,10 +1,11 @@
 """Effects: objects that describe the I/O that the gateway's core requests.
 
 The core decides about clients, tasks and updates, and does no I/O itself. The gateway performs the effects, and starts
-them in the order in which the core added them. "Answered by" names the method of the core that the gateway calls with
-the result. Results may arrive in any order, and also after the connection has closed.
+them in the order in which the core added them. It reports the result of each ``Step`` to ``GatewayCore.performed``.
+``CheckToken`` and ``FetchTasks`` name their own methods for that. The core needs no result of the other effects.
 
-If the gateway stops, some effects get no result. ``CheckToken`` may also get none if its connection has closed.
+Results may arrive in any order, and also after the connection has closed. If the gateway stops, some effects get no
+result. ``CheckToken`` may also get none if its connection has closed.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
+from fedbus.agents.core.client_protocol.error_codes import CloseReason
 from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.client_protocol.messages import Hello, UploadBegin, WholeUpdate
 from fedbus.agents.core.client_protocol.upload_rules import Expected, submission
@@ -56,11 +58,10 @@ class PushObject:
 
 @dataclass(frozen=True)
 class CloseConnection:
-    """Close the WebSocket with this code and reason, after all queued messages."""
+    """Close the WebSocket after all queued messages."""
 
     connection: ClientSession
-    code: int
-    reason: str
+    reason: CloseReason
 
 
 @dataclass(frozen=True)
@@ -79,7 +80,10 @@ class CheckToken:
 
 @dataclass(frozen=True)
 class FetchTasks:
-    """Fetch up to ``count`` tasks and wait up to ``wait_s`` seconds for the first; answered by ``TaskPool.fetched``."""
+    """Fetch up to ``count`` tasks and wait up to ``wait_s`` seconds for the first.
+
+    Answered by ``GatewayCore.fetched``.
+    """
 
     count: int
     wait_s: float
@@ -112,7 +116,7 @@ class ExtendAckWait:
 
 @dataclass(frozen=True)
 class PublishProgress:
-    """Publish a task's progress; answered by ``GatewayCore.progress_published``."""
+    """Publish a task's progress. It is not repeated if that fails."""
 
     connection: ClientSession
     progress: Progress
@@ -120,20 +124,20 @@ class PublishProgress:
 
 @dataclass(frozen=True)
 class AwaitSequence:
-    """Wait until the gateway has read the stream up to ``sequence``; answered by ``GatewayCore.sequence_reached``.
+    """Wait, with a timeout, until the gateway has read the stream up to ``sequence``.
 
-    The wait has a timeout. ``begin`` is a client's message that the core can only process after the event with this
-    sequence.
+    The core then processes ``begin`` again, the first message of an update, and ``data``, the bytes in the same frame.
     """
 
     connection: ClientSession
-    begin: UploadBegin | tuple[WholeUpdate, memoryview]
     sequence: int
+    begin: UploadBegin | WholeUpdate
+    data: memoryview | None
 
 
 @dataclass(frozen=True, eq=False)
 class CommitUpdate:
-    """Check a complete update, store it and publish ``update.submitted``; answered by ``Commits.committed``.
+    """Check a complete update, store it and publish ``update.submitted``.
 
     Attributes:
         cause: the event that assigned the task; None if the broker has not delivered it to this process.
@@ -141,20 +145,20 @@ class CommitUpdate:
 
     upload: Upload
     metrics: UpdateMetrics
-    engine: str
     expected: Expected
     cause: Event | None
 
     def submission(self, update: Ref, norm: float, now: float, state: Ref | None = None) -> UpdateSubmitted:
         """Return the event for the stored update, whose L2 norm is ``norm``, and the user's stored state."""
-        lease = self.upload.lease
+        lease, hello = self.upload.lease, self.upload.connection.hello
+        assert hello is not None
         event = submission(
             lease.record.task,
             self.expected,
             update,
             self.metrics,
             client=lease.record.client,
-            engine=self.engine,
+            engine=hello.engine,
             norm=norm,
             state=state,
         )
@@ -163,13 +167,13 @@ class CommitUpdate:
 
 @dataclass(frozen=True)
 class PublishRejection:
-    """Publish ``update.rejected``; answered by ``Commits.rejected``.
+    """Publish ``update.rejected``.
 
     Attributes:
         asker: the connection that sent a message for a lease that had already ended. If it is None, the lease has not
             ended yet, and the rejection ends it.
         written: False if the event is not to be published, because the run is over or the task already has enough such
-            events. The gateway then calls ``Commits.rejected`` as if it had published the event.
+            events. The gateway then reports success.
     """
 
     event: UpdateRejected
@@ -190,17 +194,14 @@ class DeleteSpooled:
 
 @dataclass(frozen=True)
 class OpenUpload:
-    """Open the upload's file, which may have bytes from before a lost connection.
-
-    Answered by ``GatewayCore.upload_opened``.
-    """
+    """Open the upload's file, which may have bytes from before a lost connection. The result is the file's size."""
 
     upload: Upload
 
 
 @dataclass(frozen=True)
 class WriteChunk:
-    """Append a chunk to the upload's file; answered by ``GatewayCore.chunk_written``."""
+    """Append a chunk to the upload's file. The result is the file's new size."""
 
     upload: Upload
     offset: int
@@ -214,8 +215,13 @@ class CloseUpload:
     upload: Upload
 
 
+Step = PublishProgress | AwaitSequence | OpenUpload | WriteChunk | CommitUpdate | PublishRejection
+"""An effect that a client's frame causes, and whose result the core needs to continue with that frame."""
+Result = int | Exception | None
+"""The result of a ``Step``: the error if it failed. Otherwise the size of its file in bytes, or None without one."""
 Effect = (
-    SendMessage
+    Step
+    | SendMessage
     | PushObject
     | CloseConnection
     | CheckToken
@@ -223,13 +229,7 @@ Effect = (
     | AckTask
     | ReturnTask
     | ExtendAckWait
-    | PublishProgress
-    | AwaitSequence
-    | CommitUpdate
-    | PublishRejection
     | DeleteSpooled
-    | OpenUpload
-    | WriteChunk
     | CloseUpload
 )
 

@@ -9,7 +9,6 @@ its leases and ``upload.begin`` again, and continues at the offset in the answer
 
 from __future__ import annotations
 
-import contextlib
 import re
 import struct
 from collections.abc import Iterable, Iterator
@@ -34,6 +33,8 @@ MAX_GIVEN_BYTES = 64 * 1024
 comparison."""
 MAX_SLOTS = 64
 """Maximum number of tasks that a client may have and wait for together."""
+SILENT_HEARTBEATS = 3
+"""Heartbeat intervals without a frame after which the other side counts as lost. Two pings may be late or lost."""
 MIN_SPEED, MAX_SPEED = 1e-3, 1e6
 """Bounds of a plausible speed in GFLOP/s."""
 CHUNK_HEADER = struct.Struct("<IQ")
@@ -61,30 +62,14 @@ UploadNumber = Annotated[int, Field(ge=0, lt=WHOLE, description="the client's nu
 class ProtocolError(FedbusError):
     """A client's message violates the protocol, or the gateway cannot accept it now.
 
-    Attributes:
-        fatal: the gateway closes the connection.
-        lease, upload: the lease and the upload number that the message named, if any.
+    ``error_codes.ERRORS`` states for each code whether the gateway closes the connection.
     """
 
     code = "protocol"
 
-    lease: str | None = None
-    upload: int | None = None
-
-    def __init__(self, code: str, message: str, *, fatal: bool = False) -> None:
+    def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
         self.code = code
-        self.fatal = fatal
-
-
-@contextlib.contextmanager
-def error_context(lease: str | None = None, upload: int | None = None) -> Iterator[None]:
-    """Add the lease and the upload number to a ``ProtocolError`` of the block."""
-    try:
-        yield
-    except ProtocolError as error:
-        error.lease, error.upload = lease, upload
-        raise
 
 
 class Hello(Frozen):
@@ -283,6 +268,7 @@ ServerMessage = Annotated[
     Field(discriminator="type"),
 ]
 _CLIENT: TypeAdapter[ClientMessage] = TypeAdapter(ClientMessage)
+_WHOLE = TypeAdapter(WholeUpdate)
 _SERVER: TypeAdapter[ServerMessage] = TypeAdapter(ServerMessage)
 _SERVER_BATCH: TypeAdapter[list[ServerMessage]] = TypeAdapter(list[ServerMessage])
 
@@ -339,8 +325,8 @@ def _joined(texts: list[str]) -> str:
     return texts[0] if len(texts) == 1 else f"[{','.join(texts)}]"
 
 
-def _parse(adapter: TypeAdapter[T], text: str) -> T:
-    if len(text.encode(errors="surrogatepass")) > MAX_TEXT_BYTES:
+def _parse(adapter: TypeAdapter[T], text: str | bytes) -> T:
+    if isinstance(text, str) and len(text.encode(errors="surrogatepass")) > MAX_TEXT_BYTES:
         raise ProtocolError("too_large", f"a text message may have at most {MAX_TEXT_BYTES} bytes")
     try:
         return adapter.validate_json(text)
@@ -378,10 +364,7 @@ def parse_whole(frame: bytes) -> tuple[WholeUpdate, memoryview] | None:
         _reject_slow_json(text.decode("latin-1"))
     if len(data) > MAX_CHUNK_BYTES:
         raise ProtocolError("too_large", f"send an update of more than {MAX_CHUNK_BYTES} bytes in chunks")
-    try:
-        return WholeUpdate.model_validate_json(text), data
-    except ValidationError as error:
-        raise ProtocolError("bad_message", describe_error(error)[:500]) from None
+    return _parse(_WHOLE, text), data
 
 
 def encode_whole(update: WholeUpdate, data: bytes | memoryview) -> bytes:

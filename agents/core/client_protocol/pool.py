@@ -35,7 +35,7 @@ from fedbus.agents.core.client_protocol.leases import (
     name_of,
 )
 from fedbus.agents.core.client_protocol.limits import Limits
-from fedbus.agents.core.client_protocol.messages import Assignment, TaskRevoked
+from fedbus.agents.core.client_protocol.messages import Assignment, ProtocolError, TaskRevoked
 from fedbus.agents.core.client_protocol.runs import Ended, Runs
 from fedbus.agents.core.client_protocol.task_deadlines import DeclinedTasks, TaskDeadlines
 from fedbus.agents.core.client_protocol.task_scheduler import (
@@ -49,6 +49,7 @@ from fedbus.agents.core.client_protocol.task_scheduler import (
 from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.schemas.envelope import Event
+from fedbus.bus.schemas.values import Frozen
 
 log = logging.getLogger(__name__)
 FETCH_S = 5.0
@@ -76,6 +77,7 @@ class TaskPool:
         scheduler: the clients that wait for tasks.
         granted: number of leases granted so far.
         returned: number of leases so far that ended before their task was over.
+        is_caught_up: True once the gateway has read all events of open runs that existed at its start.
     """
 
     def __init__(
@@ -107,7 +109,7 @@ class TaskPool:
         """Tasks that have a client and went back to the broker for another one."""
         self._shareable: dict[str, Lease] = {}
         """Leases whose task a second client may do as well, by name, in the order in which that became so."""
-        self._caught_up = self._fetching = self._sweep = False
+        self.is_caught_up = self._fetching = self._sweep = False
 
     def cause(self, lease: Lease) -> Event | None:
         """Return the event that assigned the lease's task; None if the broker has not delivered it to this process."""
@@ -190,6 +192,17 @@ class TaskPool:
 
     # Leases
 
+    def lease_of(self, client: str, name: str, *, may_be_committing: bool = False) -> Lease:
+        """Return the lease that a client's message names.
+
+        Raises:
+            ProtocolError: ``unknown_lease`` if the client does not have it, or its update is being committed.
+        """
+        lease = self.leases.get(name, client)
+        if lease is None or (lease.committing and not may_be_committing):
+            raise ProtocolError("unknown_lease", "the lease has ended or belongs to another client")
+        return lease
+
     def give_back(self, lease: Lease, *, delay_s: float = 0.0, outcome: Outcome | None = None) -> None:
         """End a lease. If no other client works on its task, return the task to the broker.
 
@@ -241,10 +254,6 @@ class TaskPool:
             self._speeds.learn(holder.speed)
         self.reputation.credit(lease.record.client, lease.record.token, lease.done_at)
 
-    def record_fault(self, lease: Lease) -> None:
-        """Count a fault of the lease's client."""
-        self.reputation.record_fault(lease.record.client, lease.record.token)
-
     def _end(self, lease: Lease, outcome: Outcome | None) -> None:
         lease.committing = False
         self.leases.end(lease, outcome)
@@ -258,17 +267,18 @@ class TaskPool:
             if not lease.committing:
                 reason = self._runs.is_over(lease.key, lease.record.sequence) or "the task is over"
                 self.finish(lease, "revoked")
-                self._send_revoked(lease, reason)
+                self.send(lease, TaskRevoked(lease=lease.id, reason=reason))
 
-    def _send_revoked(self, lease: Lease, reason: str) -> None:
+    def send(self, lease: Lease, message: Frozen) -> None:
+        """Send a message to the connection that the lease's client has now, if any."""
         if (holder := self._clients.get(lease.record.client)) is not None:
-            self._effects.send(holder, TaskRevoked(lease=lease.id, reason=reason))
+            self._effects.send(holder, message)
 
     # The broker
 
     def caught_up(self) -> None:
         """Start to distribute tasks, now that the gateway has read the stream."""
-        self._caught_up = True
+        self.is_caught_up = True
         for lease in self.leases:
             if self._runs.is_over(lease.key, lease.record.sequence):
                 self.revoke(lease.key)
@@ -281,7 +291,7 @@ class TaskPool:
 
     def _offer(self) -> None:
         """Return shareable tasks to the broker, one for each waiting client that may do one as well."""
-        if not self._shareable or not self._caught_up:
+        if not self._shareable or not self.is_caught_up:
             return
         waiting = self.scheduler.waiting()
         # The first clients are reserved for the tasks that went back to the broker before.
@@ -306,7 +316,7 @@ class TaskPool:
             self._effects.add(ReturnTask(delivery, 0.0))
 
     def _fetch(self) -> None:
-        if self._fetching or not self._caught_up:
+        if self._fetching or not self.is_caught_up:
             return
         count = self.scheduler.fetch_count()
         if count or self._sweep:
@@ -342,7 +352,7 @@ class TaskPool:
             if (older := choice.instead_of) is not None:
                 self.returned += 1
                 self._end(older, None)
-                self._send_revoked(older, "the task took too long; other clients do it now")
+                self.send(older, TaskRevoked(lease=older.id, reason="the task took too long; other clients do it now"))
             self._grant(delivery, task, choice, now)
         elif holders:
             # The broker delivered the task again after a lost connection, or the second client does not wait any more.

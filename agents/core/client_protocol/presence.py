@@ -5,9 +5,8 @@ This module does no I/O itself. It queues *effects*, such as ``CheckToken``, whi
 
 from __future__ import annotations
 
-import contextlib
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from fedbus.agents.core.client_protocol.access import OPEN, AccessRefusedError, Grant, TokenBucket
 from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession
@@ -23,7 +22,14 @@ from fedbus.agents.core.client_protocol.error_codes import (
 )
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.limits import Limits
-from fedbus.agents.core.client_protocol.messages import PROTOCOL_VERSION, ErrorMessage, Hello, ProtocolError, Welcome
+from fedbus.agents.core.client_protocol.messages import (
+    PROTOCOL_VERSION,
+    SILENT_HEARTBEATS,
+    ErrorMessage,
+    Hello,
+    ProtocolError,
+    Welcome,
+)
 from fedbus.agents.core.client_protocol.outdated_clients import why_outdated, why_unable
 from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.uploads import Uploads
@@ -31,13 +37,8 @@ from fedbus.agents.core.client_protocol.uploads import Uploads
 log = logging.getLogger(__name__)
 HELLO_S = 5.0
 """Seconds that a handshake may take. Until it ends, a connection without a valid token occupies a slot."""
-SILENT_HEARTBEATS = 3
-"""Heartbeat intervals without a frame after which a client is disconnected. Two pings may be late or lost."""
 MAX_OUTDATED = 1_000
 """Maximum number of clients of earlier versions whose names are remembered, to show the operator their number."""
-_UNCOUNTED_CODES = frozenset(code for code, error in ERRORS.items() if not error.counts)
-"""Codes of errors that also happen to correct clients. They do not count towards ``Limits.max_errors``, after which the
-gateway closes a connection."""
 
 
 class Presence:
@@ -69,23 +70,18 @@ class Presence:
         """Close a connection that exceeded ``timeout_s``."""
         self.close(connection, SILENCE if connection.welcomed else NO_HELLO, now)
 
-    def pause_s(self, connection: ClientSession, size: int, now: float) -> float:
-        """Return how many seconds to wait after a frame of ``size`` bytes before reading the next one."""
-        wait_s = connection.rate_limit.delay(1, now)
-        return max(wait_s, connection.grant.rate_limit.delay(size, now)) if connection.grant else wait_s
-
     def disconnected(self, connection: ClientSession, now: float) -> None:
         """Handle the end of a connection; does nothing the second time."""
         if connection.open:
             connection.open = False
             self._uploads.drop_all(connection)
-            if self._clients.remove(connection) and connection.hello is not None:
-                self._pool.disconnect(connection.hello.client, now)
+            if self._clients.remove(connection):
+                self._pool.disconnect(connection.client, now)
 
     def close(self, connection: ClientSession, reason: CloseReason, now: float) -> None:
         """Close a connection and ignore further frames."""
         if connection.open:
-            self._effects.add(CloseConnection(connection, *reason))
+            self._effects.add(CloseConnection(connection, reason))
             self.disconnected(connection, now)
 
     def close_all(self, now: float) -> None:
@@ -95,17 +91,15 @@ class Presence:
 
     def token_ended(self, connection: ClientSession, reason: str, now: float) -> None:
         """Disconnect a client whose token is not valid any more. Its leases end, too."""
-        if connection.open and connection.hello is not None:
-            self._effects.send(connection, ErrorMessage(code="token", message=reason))
-            self.close(connection, close_reason_after("token"), now)
-            self._pool.take_back(connection.hello.client)
+        if connection.open and connection.welcomed:
+            self.refuse(connection, ProtocolError("token", reason), now)
+            self._pool.take_back(connection.client)
 
     def refuse_unable(self, now: float) -> None:
         """Disconnect the clients that do not know the methods of runs, and give their tasks to others."""
         for name, connection in self._clients:
             if connection.hello is not None and (reason := why_unable(connection.hello)) is not None:
-                with self.reporting_errors(connection, now):
-                    raise self._outdated(name, reason)
+                self.refuse(connection, self._outdated(name, reason), now)
                 self._pool.take_back(name)
 
     def _outdated(self, client: str, reason: str) -> ProtocolError:
@@ -113,7 +107,7 @@ class Presence:
         if client not in self.outdated and len(self.outdated) < MAX_OUTDATED:
             self.outdated.add(client)
             log.warning("client %s is refused: %s", client, reason)
-        return ProtocolError("version", reason, fatal=True)
+        return ProtocolError("version", reason)
 
     def handshake(self, connection: ClientSession, hello: Hello, *, has_methods: bool = False) -> None:
         """Check the versions in a ``hello`` and request a check of its token.
@@ -129,7 +123,7 @@ class Presence:
         if connection.welcomed:
             raise ProtocolError("twice", "send hello only once")
         if hello.protocol != PROTOCOL_VERSION:
-            raise ProtocolError("version", f"this gateway supports protocol version {PROTOCOL_VERSION}", fatal=True)
+            raise ProtocolError("version", f"this gateway supports protocol version {PROTOCOL_VERSION}")
         if (reason := why_outdated(hello) or (why_unable(hello) if has_methods else None)) is not None:
             raise self._outdated(hello.client, reason)
         connection.busy = True
@@ -138,8 +132,7 @@ class Presence:
     def turned_away(self, connection: ClientSession, error: AccessRefusedError, now: float) -> None:
         """Refuse a client whose token does not allow training, or whose leases could not be verified."""
         connection.busy = False
-        with self.reporting_errors(connection, now):
-            raise ProtocolError(error.code, error.message, fatal=True)
+        self.refuse(connection, ProtocolError(error.code, error.message), now)
 
     def admitted(
         self, connection: ClientSession, hello: Hello, grant: Grant, now: float, brought: Iterable[LeaseRecord] = ()
@@ -153,8 +146,10 @@ class Presence:
         """
         connection.busy = False
         if connection.open:
-            with self.reporting_errors(connection, now):
+            try:
                 self._join(connection, hello, grant, now, brought)
+            except ProtocolError as error:
+                self.refuse(connection, error, now)
 
     def _join(
         self, connection: ClientSession, hello: Hello, grant: Grant, now: float, brought: Iterable[LeaseRecord]
@@ -169,10 +164,11 @@ class Presence:
         # While a client is connected or has leases, its name is reserved for its token. Without a token, clients cannot
         # reserve their name.
         if tokens - {grant.name, OPEN}:
-            raise ProtocolError("name_taken", "a client with another token has this name", fatal=True)
+            raise ProtocolError("name_taken", "a client with another token has this name")
         if older is not None and self._is_another_device(older, connection, hello, now):
-            raise ProtocolError("away", "a client at another address has this name and is active", fatal=True)
-        if self._clients.admit(connection, hello, grant, now) is not None and older is not None:
+            raise ProtocolError("away", "a client at another address has this name and is active")
+        self._clients.admit(connection, hello, grant, now)
+        if older is not None:
             self.close(older, REPLACED, now)
         resumed = self._pool.resume(name, hello.resume, now, brought=brought)
         self._effects.send(
@@ -193,17 +189,21 @@ class Presence:
         held = {lease.id for lease in self._pool.leases.of_client(hello.client)}
         return older.address != connection.address and not silent and held.isdisjoint(hello.resume)
 
-    @contextlib.contextmanager
-    def reporting_errors(self, connection: ClientSession, now: float) -> Iterator[None]:
-        """Send a ``ProtocolError`` of the block to the client.
+    def refuse(
+        self,
+        connection: ClientSession,
+        error: ProtocolError,
+        now: float,
+        lease: str | None = None,
+        upload: int | None = None,
+    ) -> None:
+        """Send an error to the client, with the lease and the upload number that its message named.
 
         Close the connection if the error is fatal, or if the client has reached ``Limits.max_errors``.
         """
-        try:
-            yield
-        except ProtocolError as error:
-            connection.errors += error.code not in _UNCOUNTED_CODES
-            message = ErrorMessage(code=error.code, message=error.message[:500], lease=error.lease, upload=error.upload)
-            self._effects.send(connection, message)
-            if error.fatal or connection.errors >= self._limits.max_errors:
-                self.close(connection, close_reason_after(error.code), now)
+        meaning = ERRORS[error.code]
+        connection.errors += meaning.counts
+        message = ErrorMessage(code=error.code, message=error.message[:500], lease=lease, upload=upload)
+        self._effects.send(connection, message)
+        if meaning.fatal or connection.errors >= self._limits.max_errors:
+            self.close(connection, close_reason_after(error.code), now)

@@ -1,6 +1,9 @@
-"""Accept or reject finished updates, and end their leases.
+"""The path of an update from its first frame to the gateway's answer, which ends its lease.
 
-To commit an update means to check it, to store it and to publish ``update.submitted``.
+1. ``begin`` finds the lease and checks the size. It may wait until the gateway has read the round's plan.
+2. If the first frame does not contain the bytes, ``Uploads`` receives them in chunks, and ``complete`` follows.
+3. The gateway *commits* the update: it checks the bytes, stores them and publishes ``update.submitted``.
+4. ``committed`` accepts the update. At any step it may be rejected instead, which ends in ``rejected``.
 
 This module does no I/O itself. It queues *effects*, such as ``CommitUpdate``, which the gateway performs.
 """
@@ -11,10 +14,12 @@ import logging
 from collections import deque
 
 from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession, Upload
-from fedbus.agents.core.client_protocol.effects import CommitUpdate, Effects, PublishRejection
-from fedbus.agents.core.client_protocol.error_codes import SHUT_OUT
+from fedbus.agents.core.client_protocol.effects import AwaitSequence, CommitUpdate, Effects, PublishRejection, Result
+from fedbus.agents.core.client_protocol.error_codes import REJECTIONS, SHUT_OUT
 from fedbus.agents.core.client_protocol.leases import Lease
+from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import (
+    ProtocolError,
     UploadAccepted,
     UploadBegin,
     UploadCommit,
@@ -24,7 +29,8 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.presence import Presence
 from fedbus.agents.core.client_protocol.runs import Runs
-from fedbus.agents.core.client_protocol.upload_rules import Expected, UpdateRefusedError
+from fedbus.agents.core.client_protocol.upload_rules import Expected, Progression, UpdateRefusedError, check_size
+from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.schemas.events import UpdateRejected
 from fedbus.agents.core.schemas.results import UpdateMetrics
 
@@ -39,8 +45,8 @@ RETRY_DELAY_S = 1.0
 connection to the broker or a full disk, which an immediate retry would meet again."""
 
 
-class Commits:
-    """Ends a lease with the result of its update, even if the client's connection is lost meanwhile.
+class Updates:
+    """Receives updates. Ends each lease with the result of its update, even if the connection is lost meanwhile.
 
     While an update is being committed or rejected its lease is ``committing``, and nothing else may end it. The answer
     goes to the connection that the client has by then.
@@ -50,82 +56,132 @@ class Commits:
         rejected_count: number of updates rejected as invalid so far. Late and duplicate updates are not counted.
         unrecorded: number of rejections without an event. A task gets only a few such events, and none after its run
             has ended.
+        whole_bytes: bytes of all updates so far that came in one frame.
     """
 
     def __init__(
-        self, effects: Effects, clients: ClientRegistry, presence: Presence, pool: TaskPool, runs: Runs
+        self,
+        limits: Limits,
+        effects: Effects,
+        clients: ClientRegistry,
+        uploads: Uploads,
+        presence: Presence,
+        pool: TaskPool,
+        runs: Runs,
     ) -> None:
+        self._limits = limits
         self._effects = effects
         self._clients = clients
+        self._uploads = uploads
         self._presence = presence
         self._pool = pool
         self._runs = runs
-        self._running = self._whole_bytes = 0
-        self._waiting: deque[tuple[Upload, UpdateMetrics, str]] = deque()
-        self.accepted = self.rejected_count = self.unrecorded = 0
+        self._files_in_commit = self._bytes_in_commit = 0
+        self._waiting: deque[tuple[Upload, UpdateMetrics]] = deque()
+        """Complete updates in files, which wait until fewer than ``PARALLEL`` are being committed."""
+        self.accepted = self.rejected_count = self.unrecorded = self.whole_bytes = 0
 
-    def expected(self, lease: Lease) -> Expected:
-        """Return the properties that the lease's update must have.
+    def begin(
+        self, connection: ClientSession, message: UploadBegin | WholeUpdate, data: memoryview | None, now: float
+    ) -> None:
+        """Process the first frame of an update. ``data`` is the whole update, or None if chunks follow.
 
         Raises:
-            UpdateRefusedError: ``unknown_task`` if the gateway knows no plan of the round.
+            ProtocolError: ``unknown_lease``, ``upload_number`` or ``spool``.
         """
-        expected = self._runs.expected(lease.record.task)
-        if expected is None:
+        if self._answer_late(connection, message):
+            return
+        lease = self._pool.lease_of(connection.client, message.lease, may_be_committing=True)
+        lease.upload = message.upload
+        if lease.committing:
+            # The client has reconnected while its update is being committed. It gets the answer soon.
+            return
+        if data is None and (same := connection.uploads.get(message.upload)) is not None and not same.void:
+            raise ProtocolError("upload_number", "an upload with this number is in progress")
+        self._uploads.drop_all(connection, lease)
+        if lease.record.sequence > self._runs.sequence:
+            # The gateway does not get tasks by reading the stream, so it may not have read the round's plan yet. That
+            # event comes before the task's.
+            connection.busy = True
+            self._effects.add(AwaitSequence(connection, lease.record.sequence, message, data))
+            return
+        size = message.size if isinstance(message, UploadBegin) else len(data or b"")
+        try:
+            check_size(size, self._expected(lease), self._limits.max_upload_bytes)
+        except UpdateRefusedError as error:
+            self._reject(lease, error)
+            return
+        upload = Upload(connection, lease, message.upload, message.sha256, Progression(size, 0), data=data)
+        if isinstance(message, WholeUpdate):
+            self.whole_bytes += size
+            self._commit(upload, message.metrics, now)
+        else:
+            self._uploads.begin(upload)
+        lease.begun_at = lease.begun_at or now
+
+    def complete(self, connection: ClientSession, message: UploadCommit, now: float) -> None:
+        """Process the message that follows the last chunk of an update.
+
+        Raises:
+            ProtocolError: ``unknown_upload``, ``incomplete`` or ``unknown_lease``.
+        """
+        upload = self._uploads.take(connection, message)
+        if not self._answer_late(connection, message):
+            self._pool.lease_of(connection.client, message.lease)
+            self._commit(upload, message.metrics, now)
+
+    def _expected(self, lease: Lease) -> Expected:
+        if (expected := self._runs.expected(lease.record.task)) is None:
             raise UpdateRefusedError("unknown_task", "no such round was planned")
         return expected
 
-    # Updates
+    # Commits
 
-    def start(self, upload: Upload, metrics: UpdateMetrics, engine: str) -> None:
-        """Commit a complete upload; the gateway calls ``committed`` with the result.
-
-        If the task is over or the round has no known plan, the update is rejected without being checked.
-        """
-        upload.lease.committing = True
+    def _commit(self, upload: Upload, metrics: UpdateMetrics, now: float) -> None:
+        """Commit a complete update, within the limit for threads or for memory."""
+        upload.lease.committing, upload.lease.done_at = True, now
         if upload.data is None:
-            # The update came in chunks, and its bytes are in a file.
-            self._waiting.append((upload, metrics, engine))
+            self._waiting.append((upload, metrics))
             self._start_waiting()
-            return
-        self._whole_bytes += len(upload.data)
-        if self._whole_bytes > MAX_WHOLE_BYTES:
-            upload.at_work = upload.connection.busy = True
-        if not self._commit(upload, metrics, engine):
-            self._release(upload)
+        elif self._start(upload, metrics):
+            self._bytes_in_commit += len(upload.data)
+            if self._bytes_in_commit > MAX_WHOLE_BYTES:
+                upload.at_work = upload.connection.busy = True
 
     def _start_waiting(self) -> None:
-        while self._waiting and self._running < PARALLEL:
-            self._running += self._commit(*self._waiting.popleft())
+        while self._waiting and self._files_in_commit < PARALLEL:
+            self._files_in_commit += self._start(*self._waiting.popleft())
 
-    def _commit(self, upload: Upload, metrics: UpdateMetrics, engine: str) -> bool:
+    def _start(self, upload: Upload, metrics: UpdateMetrics) -> bool:
         """Return False if the update is rejected immediately: its task is over, or its round has no known plan."""
         lease = upload.lease
         try:
             if (reason := self._runs.is_over(lease.key, lease.record.sequence)) is not None:
                 raise UpdateRefusedError("stale", reason)
-            expected = self.expected(lease)
+            expected = self._expected(lease)
         except UpdateRefusedError as error:
-            self.reject(lease, error)
+            self._reject(lease, error)
             return False
-        self._effects.add(CommitUpdate(upload, metrics, engine, expected, self._pool.cause(lease)))
+        self._effects.add(CommitUpdate(upload, metrics, expected, self._pool.cause(lease)))
         return True
 
-    def committed(self, effect: CommitUpdate, error: Exception | None) -> None:
+    def committed(self, upload: Upload, error: Result) -> None:
         """Process the result of a ``CommitUpdate``.
 
         Args:
             error: None if the update was accepted. An ``UpdateRefusedError`` rejects the update. After any other error,
                 the lease ends without a result, so that the task can be assigned again.
         """
-        upload, lease = effect.upload, effect.upload.lease
+        lease = upload.lease
         if upload.data is None:
-            self._running -= 1
+            self._files_in_commit -= 1
             self._start_waiting()
         else:
-            self._release(upload)
+            self._bytes_in_commit -= len(upload.data)
+            if upload.at_work:
+                upload.at_work = upload.connection.busy = False
         if isinstance(error, UpdateRefusedError):
-            self.reject(lease, error)
+            self._reject(lease, error)
         elif error is not None:
             self._fail(lease)
         else:
@@ -133,17 +189,11 @@ class Commits:
             self._pool.finish(lease, "accepted")
             self._pool.credit(lease)
             self._clients.forgive(lease.record.client, lease.record.token, lease.address)
-            self._answer(lease, UploadAccepted(lease=lease.id, upload=lease.upload))
-
-    def _release(self, upload: Upload) -> None:
-        assert upload.data is not None
-        self._whole_bytes -= len(upload.data)
-        if upload.at_work:
-            upload.at_work = upload.connection.busy = False
+            self._pool.send(lease, UploadAccepted(lease=lease.id, upload=lease.upload))
 
     # Rejections
 
-    def reject(self, lease: Lease, error: UpdateRefusedError) -> None:
+    def _reject(self, lease: Lease, error: UpdateRefusedError) -> None:
         """Reject the lease's update. The lease ends when the gateway calls ``rejected``."""
         lease.committing = True
         self._publish_rejection(lease, error, None)
@@ -151,30 +201,28 @@ class Commits:
     def task_failed(self, lease: Lease, reason: str, now: float) -> None:
         """Handle a client's report that it cannot do the task."""
         log.warning("client %s cannot do the task: %s", lease.record.client, reason, extra=lease.about)
-        self._pool.record_fault(lease)
-        self._return_or_abandon(lease, reason, now)
+        self._decline(lease, reason, now)
 
-    def _return_or_abandon(self, lease: Lease, reason: str, now: float) -> None:
-        """Return the lease's task to the broker, or abandon the task if no client can do it."""
+    def _decline(self, lease: Lease, reason: str, now: float) -> None:
+        """Count a fault of the client. Return its task to the broker, or abandon the task if no client can do it."""
+        self._pool.reputation.record_fault(lease.record.client, lease.record.token)
         declined = self._pool.declined
         delay_s = declined.decline(lease.key, lease.record.client, self._pool.able(lease.key, now), now)
         if delay_s is None:
             reason = (
                 f"{declined.client_count(lease.key)} clients cannot do the task, and no other client does: {reason}"
             )
-            self.reject(lease, UpdateRefusedError("refused", reason))
+            self._reject(lease, UpdateRefusedError("refused", reason))
         else:
             self._pool.give_back(lease, delay_s=delay_s, outcome="returned")
 
-    def answer_late(
-        self, connection: ClientSession, client: str, message: UploadBegin | UploadCommit | WholeUpdate
-    ) -> bool:
+    def _answer_late(self, connection: ClientSession, message: UploadBegin | UploadCommit | WholeUpdate) -> bool:
         """Answer a message about a lease whose task is over; return False for any other lease.
 
         If the lease ended without an accepted update, the client gets a rejection. The gateway also publishes it as an
         event, unless the run is over, the lease has such an event, or the task has the maximum number of them.
         """
-        ended = self._pool.leases.outcome(message.lease, client)
+        ended = self._pool.leases.outcome(message.lease, connection.client)
         if ended is None or ended[0] == "returned":
             return False
         outcome, record = ended
@@ -223,14 +271,13 @@ class Commits:
             self._fail(lease)
         elif event.code == "refused":
             self._pool.finish(lease, "revoked")
-        elif event.code in ("stale", "duplicate", "unknown_task"):
+        elif not REJECTIONS[event.code].counts:
             self._pool.finish(lease, "revoked")
-            self._answer(lease, message)
+            self._pool.send(lease, message)
         else:
-            self._pool.record_fault(lease)
-            self._return_or_abandon(lease, f"{event.code}, {event.reason}", now)
+            self._decline(lease, f"{event.code}, {event.reason}", now)
             self.rejected_count += 1
-            self._answer(lease, message)
+            self._pool.send(lease, message)
             self._count_rejection(lease, now)
 
     def _count_rejection(self, lease: Lease, now: float) -> None:
@@ -249,8 +296,4 @@ class Commits:
 
     def _fail(self, lease: Lease) -> None:
         self._pool.give_back(lease, delay_s=RETRY_DELAY_S)
-        self._answer(lease, UploadRejected(lease=lease.id, upload=lease.upload, code="gateway", reason="try again"))
-
-    def _answer(self, lease: Lease, message: UploadAccepted | UploadRejected) -> None:
-        if (connection := self._clients.get(lease.record.client)) is not None:
-            self._effects.send(connection, message)
+        self._pool.send(lease, UploadRejected(lease=lease.id, upload=lease.upload, code="gateway", reason="try again"))

@@ -6,11 +6,10 @@ This module does no I/O itself. It queues *effects*, such as ``WriteChunk``, whi
 from __future__ import annotations
 
 from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
-from fedbus.agents.core.client_protocol.effects import CloseUpload, Effects, OpenUpload, WriteChunk
+from fedbus.agents.core.client_protocol.effects import CloseUpload, Effects, OpenUpload, Result, WriteChunk
 from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.client_protocol.limits import Limits
-from fedbus.agents.core.client_protocol.messages import ProtocolError, UploadBegin, UploadCommit, UploadOffset
-from fedbus.agents.core.client_protocol.upload_rules import Progression
+from fedbus.agents.core.client_protocol.messages import ProtocolError, UploadCommit, UploadOffset
 
 
 class Uploads:
@@ -24,8 +23,7 @@ class Uploads:
 
     Attributes:
         reserved_bytes: sum of the announced sizes of the unfinished uploads.
-        received_bytes: bytes of all updates since the process started. ``GatewayCore`` adds those that arrive in one
-            frame.
+        received_bytes: bytes of all chunks that were written since the process started.
     """
 
     def __init__(self, limits: Limits, effects: Effects) -> None:
@@ -37,20 +35,20 @@ class Uploads:
         """The upload that waits for the lease's file, by lease."""
         self.reserved_bytes = self.received_bytes = 0
 
-    def begin(self, connection: ClientSession, lease: Lease, begin: UploadBegin) -> None:
-        """Start or resume the lease's upload. When its file is open, ``GatewayCore`` calls ``opened``.
+    def begin(self, upload: Upload) -> None:
+        """Start or resume an upload. The client gets the offset of its first chunk when the file is open.
 
         Raises:
             ProtocolError: ``spool`` when the unfinished uploads together would be too large.
         """
-        if self.reserved_bytes + begin.size > self._limits.max_spool_bytes:
+        if self.reserved_bytes + upload.progress.size > self._limits.max_spool_bytes:
             raise ProtocolError("spool", "the gateway has too many unfinished uploads; try again later")
-        upload = Upload(connection, lease, begin.upload, begin.sha256, Progression(begin.size, 0), begin.size)
-        connection.uploads[begin.upload] = upload
-        connection.busy = True
-        self.reserved_bytes += begin.size
-        if lease.id in self._writers:
-            self._next[lease.id] = upload
+        upload.connection.uploads[upload.number] = upload
+        upload.connection.busy = True
+        upload.reserved_bytes = upload.progress.size
+        self.reserved_bytes += upload.reserved_bytes
+        if upload.lease.id in self._writers:
+            self._next[upload.lease.id] = upload
         else:
             self._open(upload)
 
@@ -59,21 +57,8 @@ class Uploads:
         upload.at_work = True
         self._effects.add(OpenUpload(upload))
 
-    def opened(self, upload: Upload, offset: int | None) -> None:
-        """Acknowledge an opened upload, of which the spool has ``offset`` bytes; None if the spool failed.
-
-        Raises:
-            ProtocolError: ``spool`` when it failed.
-        """
-        self._resume(upload)
-        if offset is None and not upload.void:
-            self.drop(upload)
-            raise _spool_failed()
-        upload.progress.offset = offset or 0
-        self._acknowledge(upload)
-
     def chunk(self, connection: ClientSession, number: int, offset: int, data: memoryview) -> None:
-        """Accept one chunk. When it is written, ``GatewayCore`` calls ``written``.
+        """Accept one chunk. The client gets the next offset when the chunk is written.
 
         If the lease has ended, the chunk is acknowledged at once and not written.
 
@@ -92,17 +77,23 @@ class Uploads:
         upload.at_work = connection.busy = True
         self._effects.add(WriteChunk(upload, offset, data))
 
-    def written(self, upload: Upload, offset: int | None) -> None:
-        """Acknowledge a chunk, after which the spool has ``offset`` bytes; None if the spool failed.
+    def performed(self, step: OpenUpload | WriteChunk, result: Result) -> None:
+        """Send the client the offset at which to continue, after its file was opened or a chunk was written.
 
         Raises:
-            ProtocolError: ``spool`` when it failed. The client can send the chunk again.
+            ProtocolError: ``spool`` when that failed. After a chunk, the client can send it again.
         """
-        self._resume(upload)
-        if offset is None:
-            raise _spool_failed()
-        self.received_bytes += offset - upload.progress.offset
-        upload.progress.offset = offset
+        upload, is_chunk = step.upload, isinstance(step, WriteChunk)
+        upload.at_work = upload.connection.busy = False
+        if upload.void:
+            self._close(upload)
+        if isinstance(result, int):
+            self.received_bytes += result - upload.progress.offset if is_chunk else 0
+            upload.progress.offset = result
+        elif is_chunk or not upload.void:
+            if not is_chunk:
+                self._drop(upload)
+            raise ProtocolError("spool", "the gateway cannot store the upload now; try again later")
         self._acknowledge(upload)
 
     def take(self, connection: ClientSession, commit: UploadCommit) -> Upload:
@@ -125,9 +116,9 @@ class Uploads:
         """Stop all uploads of the connection, or only those that are void or belong to ``lease``."""
         for upload in list(connection.uploads.values()):
             if lease is None or upload.void or upload.lease is lease:
-                self.drop(upload)
+                self._drop(upload)
 
-    def drop(self, upload: Upload) -> None:
+    def _drop(self, upload: Upload) -> None:
         """Stop an upload. Its bytes stay in the spool until its lease ends."""
         upload.connection.uploads.pop(upload.number, None)
         self._void(upload)
@@ -149,11 +140,6 @@ class Uploads:
         elif not upload.at_work:
             self._close(upload)
 
-    def _resume(self, upload: Upload) -> None:
-        upload.at_work = upload.connection.busy = False
-        if upload.void:
-            self._close(upload)
-
     def _close(self, upload: Upload) -> None:
         self._effects.add(CloseUpload(upload))
         del self._writers[upload.lease.id]
@@ -167,7 +153,3 @@ class Uploads:
     def _acknowledge(self, upload: Upload) -> None:
         upload.connection.busy = False
         self._effects.send(upload.connection, UploadOffset(upload=upload.number, offset=upload.progress.offset))
-
-
-def _spool_failed() -> ProtocolError:
-    return ProtocolError("spool", "the gateway cannot store the upload now; try again later")

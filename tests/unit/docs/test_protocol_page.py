@@ -32,16 +32,14 @@ def _calls(name: str) -> Iterator[ast.Call]:
                 yield node
 
 
-def _codes_in(*names: str) -> dict[str, bool]:
-    """Return the codes in calls of these names, and whether they are fatal."""
-    found = {}
-    for name in names:
-        for call in _calls(name):
-            named = {keyword.arg: keyword.value for keyword in call.keywords}
-            code = named.get("code") or (call.args[0] if call.args else None)
-            if isinstance(code, ast.Constant):
-                fatal = named.get("fatal")
-                found[str(code.value)] = isinstance(fatal, ast.Constant) and bool(fatal.value)
+def _codes_in(name: str) -> set[str]:
+    """Return the codes in calls of this name."""
+    found = set()
+    for call in _calls(name):
+        named = {keyword.arg: keyword.value for keyword in call.keywords}
+        code = named.get("code") or (call.args[0] if call.args else None)
+        if isinstance(code, ast.Constant):
+            found.add(str(code.value))
     return found
 
 
@@ -58,18 +56,17 @@ def test_the_page_is_up_to_date() -> None:
 
 
 def test_the_table_lists_exactly_the_errors_of_the_gateway() -> None:
-    errors = _codes_in("ProtocolError")
     # The WebSocket library has an exception of the same name, without a code.
-    errors.pop("too many frames")
-    # All errors about access are fatal.
-    errors |= dict.fromkeys(_codes_in("AccessRefusedError").keys() - HTTP_ALONE, True)
-    assert errors == {code: error.fatal for code, error in ERRORS.items()}
+    errors = _codes_in("ProtocolError") - {"too many frames"}
+    of_access = _codes_in("AccessRefusedError") - HTTP_ALONE
+    assert errors | of_access == ERRORS.keys()
+    assert all(ERRORS[code].fatal for code in of_access)
 
 
 def test_the_table_lists_exactly_the_rejections_of_the_gateway() -> None:
-    own = set(_codes_in("UploadRejected"))
+    own = _codes_in("UploadRejected")
     assert own == {"gateway"}
-    assert set(_codes_in("UpdateRefusedError")) <= set(get_args(RejectionCode))
+    assert _codes_in("UpdateRefusedError") <= set(get_args(RejectionCode))
     # Only events contain the code of a task that every client declined.
     assert REJECTIONS.keys() == own | set(get_args(RejectionCode)) - {"refused"}
 

@@ -73,10 +73,10 @@ async def test_a_failure_of_the_disk_is_reported_and_not_raised(
         raise OSError("disk full")
 
     monkeypatch.setattr("fedbus.agents.gateway.spool._write", fail)
-    assert await spool.write(upload, 0, memoryview(CONTENT)) is None
+    assert isinstance(await spool.write(upload, 0, memoryview(CONTENT)), OSError)
     spool.close(upload)
     monkeypatch.setattr(os, "open", fail)
-    assert spool.open(upload) is None
+    assert isinstance(spool.open(upload), OSError)
 
 
 async def test_abandoned_uploads_of_an_earlier_process_are_deleted_after_their_time(tmp_path: Path) -> None:

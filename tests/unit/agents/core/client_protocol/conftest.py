@@ -47,7 +47,7 @@ class Driver:
             self.publish(data, reads=reads)
         self.tasks = [self.publish(assigned(f"u{number}"), reads=reads) for number in range(3)]
         if reads:
-            self.core.caught_up()
+            self.core.pool.caught_up()
 
     def publish(self, data: Payload, *, reads: bool = True) -> Stored:
         """Add an event to the stream, which the core reads immediately unless told otherwise."""
@@ -111,14 +111,14 @@ class Driver:
     def upload(self, connection: ClientSession, lease: str, at: float = NOW) -> effects.CommitUpdate:
         """Upload a complete update and return the effect that commits it."""
         self.begin_upload(connection, lease)
-        self.core.upload_opened(self.only(effects.OpenUpload).upload, SIZE, at)
+        self.core.performed(self.only(effects.OpenUpload), SIZE, at)
         self.send(connection, UploadCommit(lease=lease, upload=1, metrics=METRICS), at)
         return self.only(effects.CommitUpdate)
 
     def complete(self, connection: ClientSession, task: int, at: float = NOW) -> effects.CommitUpdate:
         """Let the client do a task, whose update is accepted."""
         commit = self.upload(connection, self.assign(connection, task), at)
-        self.core.commits.committed(commit, None)
+        self.core.performed(commit, None, NOW)
         self.effects()
         return commit
 

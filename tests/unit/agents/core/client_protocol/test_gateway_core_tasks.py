@@ -333,7 +333,8 @@ def test_progress_is_limited_but_the_first_message_of_each_phase_is_always_publi
     published = []
     for phase in ("predict", "predict", "train", "predict", "train", "upload", "upload", "predict"):
         driver.send(client, ProgressMessage(lease=lease, phase=phase, images_seen=1))
-        if any(isinstance(effect, effects.PublishProgress) for effect in driver.effects()):
-            published.append(phase)
-            driver.core.progress_published(client)
+        for effect in driver.effects():
+            if isinstance(effect, effects.PublishProgress):
+                published.append(phase)
+                driver.core.performed(effect, None, NOW)
     assert published == ["predict", "train", "upload"]

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.client_protocol import effects
-from fedbus.agents.core.client_protocol import task_deadlines as declined_tasks
+from fedbus.agents.core.client_protocol import effects, task_deadlines
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.messages import (
@@ -32,7 +31,7 @@ def test_a_rejection_ends_its_lease_even_if_its_client_disconnects(driver: Drive
     driver.begin_upload(client, driver.assign(client), size=1)
     rejection = driver.only(effects.PublishRejection)
     driver.core.presence.disconnected(client, NOW)
-    driver.core.commits.rejected(rejection, NOW, published=published)
+    driver.core.performed(rejection, None if published else OSError(), NOW)
     assert list(driver.core.pool.leases) == []
     assert driver.only(effects.ReturnTask).delivery.stored == driver.tasks[0]
 
@@ -40,7 +39,7 @@ def test_a_rejection_ends_its_lease_even_if_its_client_disconnects(driver: Drive
 def test_a_failed_commit_returns_its_task_and_the_client_gets_an_answer(driver: Driver) -> None:
     client = driver.connect()
     commit = driver.upload(client, driver.assign(client))
-    driver.core.commits.committed(commit, OSError("disk full"))
+    driver.core.performed(commit, OSError("disk full"), NOW)
     found = driver.effects()
     assert [effect.delay_s for effect in found if isinstance(effect, effects.ReturnTask)] == [1.0]
     messages = [effect.message for effect in found if isinstance(effect, effects.SendMessage)]
@@ -56,7 +55,7 @@ def test_the_answer_to_a_commit_goes_to_the_clients_latest_connection(driver: Dr
     second = driver.connect("one", lease)
     driver.begin_upload(second, lease, 7)
     driver.effects()
-    driver.core.commits.committed(commit, None)
+    driver.core.performed(commit, None, NOW)
     found = driver.effects()
     assert effects.SendMessage(second, UploadAccepted(lease=lease, upload=7)) in found
     assert [effect.delivery.stored for effect in found if isinstance(effect, effects.AckTask)] == [driver.tasks[0]]
@@ -66,20 +65,20 @@ def test_revoking_a_task_frees_the_spool_and_its_chunks_are_still_acknowledged(d
     client = driver.connect()
     lease = driver.assign(client)
     driver.begin_upload(client, lease)
-    upload = driver.only(effects.OpenUpload).upload
-    driver.core.upload_opened(upload, 0, NOW)
-    assert driver.core.statistics().spooled_bytes == SIZE
+    opening = driver.only(effects.OpenUpload)
+    driver.core.performed(opening, 0, NOW)
+    assert driver.core.uploads.reserved_bytes == SIZE
     driver.publish(RoundClosed(run=RUN, round=1, reason="all", accepted=0, missing=0, rejected=0, through=1))
     found = driver.effects()
-    assert effects.CloseUpload(upload) in found
+    assert effects.CloseUpload(opening.upload) in found
     assert any(isinstance(effect, effects.SendMessage) and isinstance(effect.message, TaskRevoked) for effect in found)
-    assert driver.core.statistics().spooled_bytes == 0
+    assert driver.core.uploads.reserved_bytes == 0
     driver.send(client, encode_chunk(1, 0, b"12345678"))
     driver.send(client, encode_chunk(1, 8, b"12345678"))
     assert driver.messages() == [UploadOffset(upload=1, offset=8), UploadOffset(upload=1, offset=16)]
     driver.send(client, UploadCommit(lease=lease, upload=1, metrics=METRICS))
     assert client.busy
-    driver.core.commits.rejected(driver.only(effects.PublishRejection), NOW, published=True)
+    driver.core.performed(driver.only(effects.PublishRejection), None, NOW)
     assert [message.code for message in driver.messages() if isinstance(message, UploadRejected)] == ["stale"]
     assert not client.busy
 
@@ -88,15 +87,15 @@ def test_an_upload_after_a_reconnect_waits_until_the_last_chunk_is_written(drive
     first = driver.connect()
     lease = driver.assign(first)
     driver.begin_upload(first, lease)
-    older = driver.only(effects.OpenUpload).upload
-    driver.core.upload_opened(older, 0, NOW)
+    driver.core.performed(driver.only(effects.OpenUpload), 0, NOW)
     driver.send(first, encode_chunk(1, 0, b"1234"))
+    older = driver.only(effects.WriteChunk)
     second = driver.connect("one", lease)
     driver.effects()
     driver.begin_upload(second, lease, 2)
     assert driver.effects() == []
     assert second.busy
-    driver.core.chunk_written(older, 4, NOW)
+    driver.core.performed(older, 4, NOW)
     assert [type(effect) for effect in driver.effects()] == [effects.CloseUpload, effects.OpenUpload]
 
 
@@ -113,7 +112,7 @@ def test_an_upload_waits_until_its_task_has_been_read_from_the_stream() -> None:
     assert (wait.sequence, client.busy) == (task.sequence, True)
     for stored in driver.stream.events:
         driver.core.event_read(stored)
-    driver.core.sequence_reached(wait, NOW, in_time=True)
+    driver.core.performed(wait, None, NOW)
     assert driver.only(effects.OpenUpload).upload.lease.id == lease
 
 
@@ -124,8 +123,8 @@ def test_a_commit_continues_after_the_end_of_its_run(driver: Driver) -> None:
     assert [lease.committing for lease in driver.core.pool.leases] == [True]
     event = commit.submission(ANY_REF, 1.0, NOW)
     assert (event.user, event.client, event.update) == ("u0", "one", ANY_REF)
-    driver.core.commits.committed(commit, UpdateRefusedError("duplicate", "another update was submitted before"))
-    driver.core.commits.rejected(driver.only(effects.PublishRejection), NOW, published=True)
+    driver.core.performed(commit, UpdateRefusedError("duplicate", "another update was submitted before"), NOW)
+    driver.core.performed(driver.only(effects.PublishRejection), None, NOW)
     assert list(driver.core.pool.leases) == []
 
 
@@ -138,7 +137,7 @@ def test_a_rejection_is_published_once_however_often_the_client_asks(driver: Dri
         driver.begin_upload(client, lease, number)
         rejection = driver.only(effects.PublishRejection)
         written.append(rejection.written)
-        driver.core.commits.rejected(rejection, NOW, published=True)
+        driver.core.performed(rejection, None, NOW)
     assert written == [True, False, False, False, False]
 
 
@@ -153,7 +152,7 @@ def test_the_stream_gets_a_limited_number_of_rejections_per_task(driver: Driver,
         driver.begin_upload(client, lease, size=1)
         rejection = driver.only(effects.PublishRejection)
         written.append(rejection.written)
-        driver.core.commits.rejected(rejection, NOW, published=published)
+        driver.core.performed(rejection, None if published else OSError(), NOW)
     # Rejections that could not be published do not count.
     assert sum(written) == (MAX_REJECTIONS if published else len(written))
 
@@ -161,14 +160,14 @@ def test_the_stream_gets_a_limited_number_of_rejections_per_task(driver: Driver,
 def reject_update(driver: Driver, client: ClientSession, lease: str) -> list[effects.PublishRejection]:
     """Let the client announce a wrong size; return further rejections that follow from that one."""
     driver.begin_upload(client, lease, size=1)
-    driver.core.commits.rejected(driver.only(effects.PublishRejection), NOW, published=True)
+    driver.core.performed(driver.only(effects.PublishRejection), None, NOW)
     return [effect for effect in driver.effects() if isinstance(effect, effects.PublishRejection)]
 
 
 def test_a_task_whose_updates_are_always_rejected_is_abandoned_and_no_client_is_banned(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(declined_tasks, "MIN_OPEN_S", 0.0)
+    monkeypatch.setattr(task_deadlines, "MIN_OPEN_S", 0.0)
     driver = Driver(limits=LIMITS.model_copy(update={"max_rejections": 1, "max_address_rejections": 1}))
     clients = [driver.connect(name) for name in ("one", "two")]
     for attempt in range(MIN_DECLINES - 1):
