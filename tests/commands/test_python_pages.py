@@ -24,7 +24,7 @@ EXPORTS = (ROOT / "docs" / "exports.md").read_text()
 @pytest.mark.docs
 async def test_the_programs_of_the_page_run_in_order(shell: Shell, fedbus_system: InstanceInfo) -> None:
     write_own_modules(shell.folder)
-    local, own_data, connected, sweep, recorded = PROGRAMS[:5]
+    local, own_data, connected, recorded = PROGRAMS[:4]
     first = await shell.start_program(sys.executable, "-c", local)
     assert await first.ended(within_s=100) == 0, first.said
     assert re.search(r"round 2: \d+\.\d%", first.said)
@@ -32,8 +32,7 @@ async def test_the_programs_of_the_page_run_in_order(shell: Shell, fedbus_system
     assert await own.ended(within_s=200) == 0, own.said
     assert "320 examples for training" in own.said
     fedbus_system.write(shell.folder / ".fedbus")
-    # When it runs again, the sweep finds the existing runs.
-    for program, says in ((connected, "completed"), (sweep, "0.03"), (sweep, "0.03"), (recorded, "native-2")):
+    for program, says in ((connected, "cancelled with the best model in round"), (recorded, "native-2")):
         running = await shell.start_program(sys.executable, "-c", program)
         assert await running.ended(within_s=60) == 0, running.said
         assert says in running.said
@@ -44,7 +43,7 @@ async def test_the_tests_of_the_page_pass(
     fedbus_bus: fedbus.Fedbus, fedbus_recording: Callable[[str], fedbus.Recording]
 ) -> None:
     page: dict[str, Any] = {}
-    exec(PROGRAMS[5], page)
+    exec(PROGRAMS[4], page)
     await page["test_a_round_makes_the_model_better"](fedbus_bus)
     page["test_an_old_run_still_replays"](lambda _: fedbus_recording("../replay/small_run.jsonl.gz"))
 
@@ -52,7 +51,7 @@ async def test_the_tests_of_the_page_pass(
 @pytest.mark.docs
 def test_the_simulated_tests_of_the_page_pass() -> None:
     page: dict[str, Any] = {}
-    exec(PROGRAMS[6], page)
+    exec(PROGRAMS[5], page)
     tests = [test for name, test in page.items() if name.startswith("test_")]
     assert len(tests) == 2
     for test in tests:
