@@ -24,7 +24,6 @@ from fedbus.agents.core.client_protocol.error_codes import NOT_READING, CloseRea
 from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
-from fedbus.agents.core.client_protocol.run_list import RunList
 from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned
 from fedbus.agents.gateway.access import Access, LeaseSigner
 from fedbus.agents.gateway.commit_pipeline import CommitPipeline
@@ -124,8 +123,7 @@ class CoreDriver:
         self._signer = LeaseSigner(bus)
         self.core = GatewayCore(settings, time.monotonic(), self._signer.sign)
         self.runs = self.core.runs
-        self.run_list = RunList()
-        self.documents = RunDocuments(bus, self.runs, self.run_list)
+        self.documents = RunDocuments(bus)
         self.object_cache = ObjectCache(bus.objects)
         self._connections: dict[ClientSession, _Connection] = {}
         self._progressed = asyncio.Condition()
@@ -261,13 +259,12 @@ class CoreDriver:
     async def _follow(self) -> None:
         start = await find_start_position(self.bus)
         self.runs.begin(start.after)
-        self._start_cancellable(self._recall(start.after))
+        self._start_cancellable(self._recall())
         async with self.bus.follow(EVENTS, after=start.after) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
                     self.core.pool.caught_up()
                 else:
-                    self.run_list.fold(item)
                     if isinstance(data := item.event.data, RoundPlanned) and self.core.is_caught_up:
                         # Every client that gets a task of the round needs these objects.
                         self._start_cancellable(self.object_cache.prefetch([data.spec, data.base_model]))
@@ -275,8 +272,8 @@ class CoreDriver:
                 self._start_effects()
                 await self._notify_progressed()
 
-    async def _recall(self, after: int) -> None:
-        await self.documents.recall(after)
+    async def _recall(self) -> None:
+        await self.documents.recall(self.runs)
         await self._notify_progressed()
 
     async def _notify_progressed(self) -> None:

@@ -211,7 +211,7 @@ class RunControl:
             valid_token(name or "any")
         except FedbusError as error:
             return error.hint
-        return "a run with this name exists" if name in self._driver.run_list else ""
+        return "a run with this name exists" if name in self._driver.runs else ""
 
     async def _like(self, new: NewRun) -> RunStarted | RunSources | None:
         """Return the ``run.started`` event of the run that the form is based on, or the folders of uploaded data.

@@ -277,15 +277,16 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
             await driver.recalled()
         except TimeoutError:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
-        return JSONResponse(driver.run_list.as_json())
+        return JSONResponse(driver.runs.as_json())
 
+    # Clients that may see the examples may also see these two parts of the dataset. The rest is secret.
     async def standardisation(request: Request) -> Response:
-        scaling = await driver.documents.standardisation(request.path_params["run"])
-        return JSONResponse(scaling and scaling.model_dump(mode="json"))
+        dataset = await driver.documents.dataset_of(request.path_params["run"])
+        return JSONResponse(dataset and dataset.scaling and dataset.scaling.model_dump(mode="json"))
 
     async def schema(request: Request) -> Response:
-        table = await driver.documents.schema(request.path_params["run"])
-        return JSONResponse(table and table.model_dump(mode="json"))
+        dataset = await driver.documents.dataset_of(request.path_params["run"])
+        return JSONResponse(dataset and dataset.table and dataset.table.model_dump(mode="json"))
 
     async def clients(_: Request) -> Response:
         return JSONResponse(driver.client_list())

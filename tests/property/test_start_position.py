@@ -82,6 +82,8 @@ def test_open_runs_are_the_same_from_the_end_of_the_past_on(stream: list[tuple[s
     short.recalled()
     digests = [STARTED.dataset.sha256, STARTED.base_model.sha256]
     assert [short.is_secret(one) for one in digests] == [whole.is_secret(one) for one in digests]
+    # The start of a run may be recalled after its end was read.
+    assert short.as_json() == whole.as_json()
     begun = set()
     for one in events:
         run = one.event.data.run

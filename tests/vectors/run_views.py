@@ -32,7 +32,6 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
-from fedbus.agents.core.views.as_json import run_json
 from fedbus.agents.core.views.pace import time_left
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording
@@ -40,6 +39,7 @@ from fedbus.bus.schemas.envelope import Stored
 from tests.asynchronous_run import World, simulate
 from tests.builders import ANY_REF, BASE_REF, RUN, Stream, assigned, config, labelled, planned, run_started, submitted
 from tests.conftest import SMALL_RUN
+from tests.vectors.run_view_json import run_json
 
 OTHER_REF = ANY_REF.model_copy(update={"sha256": "b" * 64, "name": "sha256-" + "b" * 64})
 WEB, NATIVE = "onnxruntime-web 1.19.2 wasm, 1 thread", "onnxruntime-training native"

@@ -121,7 +121,7 @@ class GatewayCore:
 
     def fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
         """Lease fetched tasks to waiting clients. Those that are too old for one of the tasks are refused before."""
-        if any(delivery.stored.event.data.run in self.runs.with_methods for delivery in deliveries):
+        if not self.runs.with_methods.isdisjoint(delivery.stored.event.data.run for delivery in deliveries):
             self.presence.refuse_unable(now)
         self.pool.fetched(deliveries, now)
 

@@ -1,25 +1,26 @@
-"""The gateway's state of all runs, derived from the event stream: open tasks, expected updates and secret objects.
+"""The gateway's state of all runs, derived from the event stream: their list, open tasks and secret objects.
 
 Secret objects are those that clients may not download, such as held-out examples.
 
-At its start, the gateway skips the events before the oldest open run. It reads the start and the end of finished runs
-later, in the background (``recall``). Until that is complete, only the objects that open runs need are known not to be
-secret.
+At its start, the gateway skips the events before the oldest open run. It reads the main events of finished runs later,
+in the background (``recall``). Until that is complete, only the objects that open runs need are known not to be secret.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from datetime import UTC
 
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.outdated_clients import needs_new_clients
 from fedbus.agents.core.client_protocol.upload_rules import Expected
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
+    ModelEvaluated,
     RoundClosed,
     RoundFailed,
-    RoundPayload,
     RoundPlanned,
     RunFinished,
     RunStarted,
@@ -27,8 +28,10 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, ManifestFiles, QuorumSpec
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, ManifestFiles, QuorumSpec, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.best import best_json
+from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.references import references
@@ -37,12 +40,14 @@ from fedbus.bus.schemas.values import Ref
 MAX_REJECTIONS = 3
 """Maximum number of published rejections per task, besides the one that abandons the task. This limits the space that
 they take in the stream."""
+RECALLED_EVENTS = (RunStarted, RunFinished, ModelEvaluated)
+"""The event types that ``Runs.recall`` needs of a finished run."""
 Ended = TaskKey | tuple[str, int] | tuple[str]
 """The key of a task, a round or a run that is over. Everything in it is over, too."""
 
 
 @dataclass
-class RoundUploads:
+class _Round:
     """The updates of one round.
 
     Attributes:
@@ -58,7 +63,7 @@ class RoundUploads:
     submitted: set[str] = field(default_factory=set)
     clients: set[str] = field(default_factory=set)
     refused: set[str] = field(default_factory=set)
-    rejections: dict[str, set[str]] = field(default_factory=dict)
+    rejections: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
 
     def end(self, reason: str) -> None:
         """Accept no more updates, and free the memory that was only needed to check them."""
@@ -69,15 +74,14 @@ class RoundUploads:
 
 
 @dataclass
-class RunFacts:
-    """One run. ``needed`` holds the digests of objects that its clients download, ``end`` its final status."""
+class _OpenRun:
+    """A run that has not finished. ``needed`` holds the digests of the objects that its clients download."""
 
-    started: RunStarted
-    sequence: int
-    dataset: RunDataset | None = None
-    end: str | None = None
-    needed: set[str] = field(default_factory=set)
-    rounds: dict[int, RoundUploads] = field(default_factory=dict)
+    config: RunConfig
+    classes: int | None
+    has_methods: bool
+    needed: set[str]
+    rounds: defaultdict[int, _Round] = field(default_factory=lambda: defaultdict(_Round))
 
 
 class Runs:
@@ -87,19 +91,19 @@ class Runs:
         sequence: stream sequence of the latest event.
         after: the gateway started to read the stream after this sequence. All runs that started up to it are finished.
         knows_all: True once finished runs have been read, too.
-        with_methods: the open runs with a method that clients of earlier versions do not know.
     """
 
     def __init__(self) -> None:
         self.sequence = self.after = 0
-        self._runs: dict[str, RunFacts] = {}
-        self._recalled: set[str] = set()
-        self._ends: dict[str, str] = {}
-        """Final status of finished runs whose start was not read with ``fold``."""
+        self._summaries = defaultdict[str, RunSummary](RunSummary)
+        """A run's end may be read before ``recall`` adds its start. Until then, its summary is not listed."""
+        self._open: dict[str, _OpenRun] = {}
         self._secret: set[str] = set()
         """Digests that at least one run keeps from clients. Clients of another run may still need them."""
         self.knows_all = True
-        self.with_methods: set[str] = set()
+
+    def __contains__(self, run: str) -> bool:
+        return run in self._summaries and self._summaries[run].started_at is not None
 
     def begin(self, after: int) -> None:
         """Start with the first event after this sequence; ``recall`` adds the finished runs before it."""
@@ -116,54 +120,70 @@ class Runs:
         """
         self.sequence = max(self.sequence, stored.sequence)
         data = stored.event.data
-        if isinstance(data, RunStarted) and data.run not in self._runs:
+        if isinstance(data, RunStarted) and data.run not in self:
             # Events of the run before its start have no effect.
-            self._ends.pop(data.run, None)
+            self._summaries.pop(data.run, None)
             needed = {ref.sha256 for ref in _needed_in_all_rounds(data, dataset, manifest)}
-            self._runs[data.run] = RunFacts(data, stored.sequence, dataset, needed=needed)
+            classes = len(dataset.classes) if dataset else None
+            self._open[data.run] = _OpenRun(data.config, classes, needs_new_clients(data.config), needed)
             self._mark_secret(data, dataset)
-            if needs_new_clients(data.config):
-                self.with_methods.add(data.run)
-        if isinstance(data, RunFinished):
-            self.with_methods.discard(data.run)
-        run = self._runs.get(data.run)
-        if run is not None:
-            return self._update(run, data)
-        if isinstance(data, RunFinished):
-            self._ends.setdefault(data.run, data.status)
-        return None
+        self._summaries[data.run].fold(stored)
+        run = self._open.get(data.run)
+        return None if run is None else self._update(run, data)
 
     def recall(self, stored: Stored, dataset: RunDataset | None = None) -> None:
-        """Process a ``run.started`` or ``run.finished`` up to the sequence ``after``."""
-        data = stored.event.data
-        match data:
-            case RunStarted():
-                self._recalled.add(data.run)
-                self._mark_secret(data, dataset)
-            case RunFinished() if data.run in self._recalled:
-                self._ends[data.run] = data.status
+        """Process one of the ``RECALLED_EVENTS`` up to the sequence ``after``."""
+        data, summary = stored.event.data, self._summaries[stored.event.data.run]
+        if isinstance(data, RunStarted):
+            self._mark_secret(data, dataset)
+        if isinstance(data, RunStarted) or 0 < summary.sequence < stored.sequence:
+            summary.fold(stored)
 
     def recalled(self) -> None:
         """Mark all finished runs as read."""
         self.knows_all = True
+
+    def as_json(self) -> list[dict[str, str | int | float | None]]:
+        """Return all runs for ``GET /runs``, oldest first. If a run estimates a quantity, each accuracy is R²."""
+        return [
+            {
+                "run": name,
+                "status": run.status,
+                "rounds": run.rounds,
+                "models": max(run.evaluated, run.finished.rounds if run.finished else 0),
+                "users": run.users,
+                "kind": run.kind,
+                "started_at": run.started_at.astimezone(UTC).isoformat(),
+                "accuracy": run.score.accuracy if run.score else None,
+                "base_accuracy": run.base.accuracy if run.base else None,
+                **best_json(run.best),
+            }
+            for name, run in sorted(self._summaries.items(), key=lambda item: item[1].sequence)
+            if run.started_at is not None
+        ]
+
+    @property
+    def with_methods(self) -> set[str]:
+        """The open runs with a training method that clients of earlier versions do not know."""
+        return {name for name, run in self._open.items() if run.has_methods}
 
     # Secret objects
 
     def is_secret(self, sha256: str) -> bool | None:
         """Return whether clients may not read this object; None if that depends on finished runs not read yet.
 
-        An object that clients of an open run need is never secret. Otherwise one run could hide the model or images of
-        another by naming them as its held-out images.
+        An object that clients of an open run need is never secret. Otherwise one run could hide the model or examples
+        of another by naming them as its held-out examples.
         """
         secret = sha256 in self._secret
         if not secret and self.knows_all:
             return False
-        if any(sha256 in run.needed for run in self._runs.values()):
+        if any(sha256 in run.needed for run in self._open.values()):
             return False
         return secret or None
 
     def _mark_secret(self, started: RunStarted, dataset: RunDataset | None) -> None:
-        """Hide the held-out images, the true labels and the dataset document.
+        """Hide the held-out examples, the true labels and the dataset document.
 
         The document contains the digests of the other two, with which a client could confirm a guess of their content.
         """
@@ -172,62 +192,34 @@ class Runs:
 
     # State of runs and tasks
 
-    def _update(self, run: RunFacts, data: Payload) -> Ended | None:
+    def _update(self, run: _OpenRun, data: Payload) -> Ended | None:
         match data:
             case RunFinished():
-                run.end = data.status
-                run.rounds.clear()
-                run.needed.clear()
-                # This frees memory: a dataset may name 100,000 users, and no more updates of them are checked.
-                run.dataset = None
+                del self._open[data.run]
                 return (data.run,)
             case RoundClosed() | RoundFailed():
-                return self._end_round(run, data)
+                return _end_round(run, data)
             case UpdateSubmitted():
-                uploads = self._round(run, data)
-                uploads.submitted.add(data.user)
-                uploads.clients.add(data.client)
+                run.rounds[data.round].submitted.add(data.user)
+                run.rounds[data.round].clients.add(data.client)
                 return data.run, data.round, data.user
             # The aggregator can also reject an update that is already in the stream. The gateway ignores that.
             case UpdateRejected() if not is_attempt_of_stream(data.attempt):
-                uploads = self._round(run, data)
-                uploads.rejections.setdefault(data.user, set()).add(data.attempt)
+                run.rounds[data.round].rejections[data.user].add(data.attempt)
                 # This code means that the task was abandoned.
                 if data.code == "refused":
-                    uploads.refused.add(data.user)
+                    run.rounds[data.round].refused.add(data.user)
                     return data.run, data.round, data.user
             case RoundPlanned():
-                uploads = self._round(run, data)
-                uploads.plan = uploads.plan or data
-                if run.end is None:
-                    run.needed.update(reference.ref.sha256 for reference in references(data))
-                return self._end_stale(run, data)
+                run.rounds[data.round].plan = run.rounds[data.round].plan or data
+                run.needed.update(reference.ref.sha256 for reference in references(data))
+                return _end_stale(run, data)
         return None
 
-    def _end_round(self, run: RunFacts, data: RoundClosed | RoundFailed) -> Ended | None:
-        """End the round. In an asynchronous run, its tasks stay open, and all of them end with the last round."""
-        config = run.started.config
-        if config.asynchronous is None:
-            self._round(run, data).end("the round is over")
-            return data.run, data.round
-        if isinstance(data, RoundClosed) and data.round < config.rounds:
-            return None
-        self._round(run, data)
-        for uploads in run.rounds.values():
-            uploads.end("the last round is over")
-        return (data.run,)
-
-    def _end_stale(self, run: RunFacts, plan: RoundPlanned) -> Ended | None:
-        """End the tasks of an asynchronous run whose updates are too old from this plan on."""
-        spec = run.started.config.asynchronous
-        number = 0 if spec is None else plan.round - spec.max_staleness - 1
-        if (uploads := run.rounds.get(number)) is None:
-            return None
-        uploads.end("the task is too old: the run has newer models")
-        return plan.run, number
-
-    def _round(self, run: RunFacts, data: RoundPayload) -> RoundUploads:
-        return run.rounds.setdefault(data.round, RoundUploads())
+    def _round(self, name: str, number: int) -> _Round:
+        """Return a round of an open run. If none of its events was read, return an empty round."""
+        run = self._open.get(name)
+        return (run.rounds.get(number) if run is not None else None) or _Round()
 
     def is_over(self, key: TaskKey, sequence: int) -> str | None:
         """Return why the task needs no update any more, or None if it does.
@@ -235,38 +227,30 @@ class Runs:
         ``sequence`` is the stream sequence of the task's event.
         """
         name, number, user = key
-        run = self._runs.get(name)
-        if name in self._ends or (run is None and sequence <= self.after):
-            return f"the run is {self._ends.get(name, 'over')}"
-        if run is None:
-            return None
-        if run.end is not None:
-            return f"the run is {run.end}"
-        uploads = run.rounds.get(number)
-        if uploads is None:
-            return None
-        if uploads.over:
-            return uploads.over
-        if user in uploads.refused:
+        if name not in self._open:
+            if (summary := self._summaries.get(name)) is not None and summary.finished is not None:
+                return f"the run is {summary.status}"
+            return "the run is over" if sequence <= self.after else None
+        round_ = self._round(name, number)
+        if round_.over:
+            return round_.over
+        if user in round_.refused:
             return "the task was abandoned, because no client can do it"
-        return "the task's update was submitted" if user in uploads.submitted else None
+        return "the task's update was submitted" if user in round_.submitted else None
 
     def is_done_by_others(self, key: TaskKey, client: str) -> bool:
         """Return whether the task's round has updates, but none of this client."""
-        run = self._runs.get(key[0])
-        uploads = run.rounds.get(key[1]) if run is not None else None
-        return uploads is not None and bool(uploads.clients) and client not in uploads.clients
+        clients = self._round(key[0], key[1]).clients
+        return bool(clients) and client not in clients
 
     def deadline_s(self, key: TaskKey) -> float:
         """Return the length of the task's round in seconds.
 
         Until its plan is read, that is the run's setting, or the default if the run is unknown.
         """
-        run = self._runs.get(key[0])
-        if run is None:
-            return QuorumSpec().deadline_s
-        uploads = run.rounds.get(key[1])
-        return uploads.plan.deadline_s if uploads is not None and uploads.plan else run.started.config.quorum.deadline_s
+        if (plan := self._round(key[0], key[1]).plan) is not None:
+            return plan.deadline_s
+        return (self._open[key[0]].config.quorum if key[0] in self._open else QuorumSpec()).deadline_s
 
     def may_reject(self, key: TaskKey, attempt: str) -> bool:
         """Return whether to publish a rejection, and count it if so.
@@ -274,10 +258,10 @@ class Runs:
         One rejection is published for each attempt, and at most ``MAX_REJECTIONS`` for each task. None is published for
         runs that are over or unknown.
         """
-        run = self._runs.get(key[0])
-        if run is None or run.end is not None:
+        name, number, user = key
+        if name not in self._open:
             return False
-        published = run.rounds.setdefault(key[1], RoundUploads()).rejections.setdefault(key[2], set())
+        published = self._open[name].rounds[number].rejections[user]
         if attempt in published or len(published) >= MAX_REJECTIONS:
             return False
         published.add(attempt)
@@ -285,36 +269,50 @@ class Runs:
 
     def not_rejected(self, key: TaskKey, attempt: str) -> None:
         """Undo ``may_reject`` after the rejection could not be published."""
-        run = self._runs.get(key[0])
-        if run is not None and key[1] in run.rounds:
-            run.rounds[key[1]].rejections.get(key[2], set()).discard(attempt)
+        self._round(key[0], key[1]).rejections[key[2]].discard(attempt)
 
-    def needed(self, task: TaskAssigned) -> tuple[Ref, ...]:
+    def needed(self, task: TaskAssigned) -> list[Ref]:
         """Return the objects that a client downloads for the task, first those that all tasks of the round share."""
-        run = self._runs.get(task.run)
-        uploads = run.rounds.get(task.round) if run is not None else None
-        plan = uploads.plan if uploads is not None else None
-        base_model = (plan.base_model,) if plan else ()
-        has_control = run is not None and run.started.config.strategy == SCAFFOLD
-        control = (plan.server_state,) if plan and plan.server_state and has_control else ()
-        state = (task.state,) if task.state else ()
-        return (task.spec, *base_model, *control, task.shard, *state)
+        plan = self._round(task.run, task.round).plan
+        control = plan.server_state if plan and self._open[task.run].config.strategy == SCAFFOLD else None
+        refs = (task.spec, plan.base_model if plan else None, control, task.shard, task.state)
+        return [ref for ref in refs if ref is not None]
 
     def expected(self, task: TaskAssigned) -> Expected | None:
-        """Return the properties that the task's update must have; None if its run or round is unknown."""
-        run = self._runs.get(task.run)
-        plan = run.rounds[task.round].plan if run is not None and task.round in run.rounds else None
-        if run is None or plan is None:
+        """Return the properties that the task's update must have; None if its run is not open or its plan unknown."""
+        if (plan := self._round(task.run, task.round).plan) is None:
             return None
+        run = self._open[task.run]
         return Expected(
-            config=run.started.config,
+            config=run.config,
             parameters=plan.base_model.size // 4,  # float32
             base_model=plan.base_model.sha256,
-            classes=len(run.dataset.classes) if run.dataset else None,
+            classes=run.classes,
             labels=task.labels,
             largest_value=plan.largest_value,
             epochs=task.epochs,
         )
+
+
+def _end_round(run: _OpenRun, data: RoundClosed | RoundFailed) -> Ended | None:
+    """End the round. In an asynchronous run, its tasks stay open, and all of them end with the last round."""
+    if run.config.asynchronous is None:
+        run.rounds[data.round].end("the round is over")
+        return data.run, data.round
+    if isinstance(data, RoundClosed) and data.round < run.config.rounds:
+        return None
+    for number in {data.round, *run.rounds}:
+        run.rounds[number].end("the last round is over")
+    return (data.run,)
+
+
+def _end_stale(run: _OpenRun, plan: RoundPlanned) -> Ended | None:
+    """End the tasks of an asynchronous run whose updates are too old from this plan on."""
+    spec = run.config.asynchronous
+    if spec is None or (number := plan.round - spec.max_staleness - 1) not in run.rounds:
+        return None
+    run.rounds[number].end("the task is too old: the run has newer models")
+    return plan.run, number
 
 
 def _needed_in_all_rounds(

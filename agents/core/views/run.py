@@ -22,7 +22,6 @@ from fedbus.agents.core.schemas.events import (
     RoundClosed,
     RoundFailed,
     RoundPayload,
-    RunFinished,
     RunStarted,
     UpdateSubmitted,
 )
@@ -30,7 +29,7 @@ from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import REGRESSION
 from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
 from fedbus.agents.core.views.round import RoundView
-from fedbus.agents.core.views.status import RunPhase, RunStatus
+from fedbus.agents.core.views.status import RunPhase
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
@@ -60,7 +59,7 @@ class ClientView:
 
 @dataclass(slots=True)
 class LabelsView:
-    """The progress of labelling. ``dropped`` counts the images without a label by reason."""
+    """The progress of labelling. ``dropped`` counts the examples without a label by reason."""
 
     provider: str
     model: str | None
@@ -73,7 +72,7 @@ class LabelsView:
 
 
 @dataclass
-class RunView:
+class RunView(RunPhase):
     """One run.
 
     Events before ``run.started`` or after ``run.finished`` are ignored. So are events of other runs, of rounds that the
@@ -95,9 +94,7 @@ class RunView:
     run: str
     sequence: int = 0
     started: RunStarted | None = None
-    started_at: datetime | None = None
     last_at: datetime | None = None
-    finished: RunFinished | None = None
     labels: LabelsView | None = None
     labelled: dict[str, datetime] = field(default_factory=dict)
     base: Score | None = None
@@ -107,7 +104,6 @@ class RunView:
     clients: dict[str, ClientView] = field(default_factory=dict)
     latest: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=LATEST))
     _router: RoundRouter | None = field(default=None, repr=False)
-    _phase: RunPhase = field(default_factory=RunPhase, repr=False)
     _hostile: frozenset[str] = frozenset()
 
     @classmethod
@@ -119,16 +115,6 @@ class RunView:
                 view.run = stored.event.data.run
             view.fold(stored)
         return view
-
-    @property
-    def status(self) -> RunStatus:
-        """The status: ``waiting``, ``labelling`` or ``running``, and then how the run has ended."""
-        return self._phase.status
-
-    @property
-    def users(self) -> int:
-        """The number of users, or 0 before the run starts."""
-        return self.started.users if self.started else 0
 
     @property
     def rounds_planned(self) -> int:
@@ -179,18 +165,16 @@ class RunView:
         if not self._accepts(data) or stored.sequence <= self.sequence:
             return False
         self.sequence = stored.sequence
-        self._phase.fold(data)
         if self.finished is None:
             self.last_at = stored.time
+        self._follow(stored)
         match data:
             case RunStarted():
-                self.started, self.started_at = data, stored.time
+                self.started = data
                 self._router = RoundRouter(data.config)
                 self._hostile = frozenset(data.attackers)
-            case RunFinished():
-                self.finished = data
             case ImagesLabelled():
-                self._labelled(stored, data)
+                self._count_labels(stored, data)
             case RoundPayload():
                 self._in_round(stored, data)
         return True
@@ -219,7 +203,7 @@ class RunView:
     def _client(self, name: str) -> ClientView:
         return self.clients.setdefault(name, ClientView(name))
 
-    def _labelled(self, stored: Stored, data: ImagesLabelled) -> None:
+    def _count_labels(self, stored: Stored, data: ImagesLabelled) -> None:
         if data.user in self.labelled:
             return
         self.labelled[data.user] = stored.time

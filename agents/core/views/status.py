@@ -1,49 +1,101 @@
-"""The status of a run, for its own view and for lists of runs."""
+"""The status of a run, and its summary for lists of runs. The run's view, the gateway and the commands share them."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Literal
 
-from fedbus.agents.core.schemas.events import ImagesLabelled, RoundPayload, RoundPlanned, RunFinished, RunStarted
-from fedbus.bus.schemas.payload import Payload
+from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    ModelEvaluated,
+    RoundPayload,
+    RoundPlanned,
+    RunFinished,
+    RunStarted,
+)
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND
+from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with
+from fedbus.bus.schemas.envelope import Stored
 
 RunStatus = Literal["waiting", "labelling", "running", "completed", "failed", "cancelled"]
 BEFORE_TRAINING = (ImagesLabelled, RoundPlanned)
 """Event types that matter only to the status of an open run. A list of finished runs need not read them."""
 
 
-@dataclass
+@dataclass(kw_only=True)
 class RunPhase:
-    """Follows the events of one run that decide its status."""
+    """The facts that decide the status of one run. Subclasses pass its events to ``_follow``.
 
-    _users: int = 0
-    _labelled: set[str] = field(default_factory=set)
-    _is_requested: bool = False
-    _settled: RunStatus | None = None
-    """The status from the first plan on, when labels no longer matter."""
+    Attributes:
+        started_at: time of ``run.started``; None before it.
+        users: the number of users, or 0 before the run starts.
+    """
 
-    def fold(self, data: Payload) -> None:
+    started_at: datetime | None = None
+    users: int = 0
+    finished: RunFinished | None = None
+    _is_requested: bool = field(default=False, repr=False)
+    _labelled: set[str] | None = field(default_factory=set, repr=False)
+    """The users with labels; None from the first plan on, when labels no longer matter."""
+
+    def _follow(self, stored: Stored) -> None:
         """Apply an event of the run. Repeated events have no effect."""
-        match data:
-            case RunStarted():
-                self._users = self._users or data.users
-            case RunFinished() if self._settled in (None, "running"):
-                self._settled, self._labelled = data.status, set()
-            case RoundPlanned() if self._settled is None:
-                self._settled, self._labelled = "running", set()
-            case ImagesLabelled() if self._settled is None:
+        match data := stored.event.data:
+            case RunStarted() if self.started_at is None:
+                self.started_at, self.users = stored.time, data.users
+            case RunFinished():
+                self.finished, self._labelled = self.finished or data, None
+            case RoundPlanned():
+                self._is_requested, self._labelled = True, None
+            case ImagesLabelled() if self._labelled is not None:
                 self._labelled.add(data.user)
             case RoundPayload() if data.round:
                 self._is_requested = True
-            case _:
-                pass
 
     @property
     def status(self) -> RunStatus:
         """The status. It is ``waiting`` before ``run.started``, and from the last labels to ``round.started``."""
-        if self._settled is not None:
-            return self._settled
-        if len(self._labelled) < self._users:
+        if self.finished is not None:
+            return self.finished.status
+        if self._labelled is not None and len(self._labelled) < self.users:
             return "labelling"
         return "running" if self._is_requested else "waiting"
+
+
+@dataclass(kw_only=True)
+class RunSummary(RunPhase):
+    """One run in a list. It keeps little, because there may be thousands.
+
+    Attributes:
+        sequence: stream sequence of ``run.started``.
+        rounds: the number of rounds in the run's settings.
+        kind: the task type.
+        evaluated: the newest round with an evaluated model; round 0 is the base model.
+        score, base: the scores of that model and of the base model; None until a model was evaluated.
+    """
+
+    sequence: int = 0
+    rounds: int = 0
+    kind: str = DEFAULT_KIND
+    evaluated: int = 0
+    score: Score | None = None
+    base: Score | None = None
+    _contenders: Contenders = ()
+
+    def fold(self, stored: Stored) -> None:
+        """Apply an event of the run. Repeated events have no effect, and evaluations may come in any order."""
+        match data := stored.event.data:
+            case RunStarted() if self.started_at is None:
+                self.sequence, self.rounds, self.kind = stored.sequence, data.config.rounds, data.config.kind
+            case ModelEvaluated():
+                self._contenders = contenders_with(data, self._contenders)
+                if data.round >= self.evaluated:
+                    self.evaluated, self.score, self.base = data.round, data.updated, data.base
+        self._follow(stored)
+
+    @property
+    def best(self) -> ScoredRound | None:
+        """The round with the best model so far. The base model counts as round 0."""
+        return best_round(self._contenders)

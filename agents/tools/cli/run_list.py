@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated
 
@@ -19,11 +19,10 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     RunStarted,
 )
-from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
-from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with
+from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.metric import error_text, list_heading, metric_in, metric_of
-from fedbus.agents.core.views.status import BEFORE_TRAINING, RunPhase, RunStatus
+from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
 from fedbus.agents.tools.cli.console import console
@@ -42,31 +41,18 @@ SUMMARISED = (RunStarted, RoundStarted, RoundFailed, ModelPublished, ModelEvalua
 
 
 @dataclass
-class ListedRun:
+class ListedRun(RunSummary):
     """The state of a run, for ``fedbus run list`` and ``fedbus run show``.
 
-    ``code`` is the error code of its first failed round.
+    ``code`` is the error code of its first failed round. The status of an open run also needs the events
+    ``BEFORE_TRAINING``.
     """
 
     started: RunStarted
     time: datetime
     rounds_started: int = 0
     models: int = 0
-    score: Score | None = None
-    contenders: Contenders = ()
     code: str | None = None
-    finished: RunFinished | None = None
-    phase: RunPhase = field(default_factory=RunPhase)
-
-    @property
-    def status(self) -> RunStatus:
-        """The run's status. That of an open run also needs the events ``BEFORE_TRAINING``."""
-        return self.phase.status
-
-    @property
-    def best(self) -> ScoredRound | None:
-        """The round with the best model. The base model counts as round 0."""
-        return best_round(self.contenders)
 
     @property
     def accuracy(self) -> float | None:
@@ -239,16 +225,11 @@ def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
         summaries.setdefault(data.run, ListedRun(data, stored.time))
     if (summary := summaries.get(data.run)) is None:
         return
-    summary.phase.fold(data)
+    summary.fold(stored)
     match data:
         case RoundStarted():
             summary.rounds_started += 1
         case ModelPublished():
             summary.models += 1
-        case ModelEvaluated():
-            summary.score = data.updated
-            summary.contenders = contenders_with(data, summary.contenders)
         case RoundFailed():
             summary.code = summary.code or data.code
-        case RunFinished():
-            summary.finished = summary.finished or data

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from fedbus.agents.core.client_protocol.run_list import RunList
+from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_json, best_round, choice_note, is_clearly_worse
 from fedbus.agents.core.views.run import RunView
@@ -66,7 +66,7 @@ def test_a_difference_of_one_percentage_point_is_worth_a_warning() -> None:
 
 
 def test_the_list_of_runs_and_the_view_of_a_run_name_the_same_round() -> None:
-    stream, listed = Stream(), RunList()
+    stream, listed = Stream(), Runs()
     stream.add(run_started(config(rounds=3)))
     for number, accuracy in enumerate((0.5, 0.6, 0.75, 0.25)):
         stream.add(evaluated(number, accuracy))
@@ -85,7 +85,7 @@ def test_the_list_of_runs_and_the_view_of_a_run_name_the_same_round() -> None:
 def test_the_list_of_runs_agrees_although_it_keeps_few_scores(last_has_halves: bool) -> None:
     # Round 1 is the best on the half for the selection, and round 2 on all examples.
     scores = [on_halves(0, 0.5, 0.5), on_halves(1, 0.8, 0.6), on_halves(2, 0.7, 0.9), on_halves(3, 0.6, 0.6)]
-    stream, listed = Stream(), RunList()
+    stream, listed = Stream(), Runs()
     stream.add(run_started(config(rounds=3)))
     for number, score, halves in scores:
         has_halves = last_has_halves or number < 3

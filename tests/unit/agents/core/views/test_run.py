@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedbus.agents.core.client_protocol.run_list import RunList
+from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.events import Progress, RoundStarted, RunFinished, UpdateSubmitted
-from fedbus.agents.core.views.as_json import round_json, run_json, tasks_json
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import LATEST, RunView
 from fedbus.agents.tools.cli.run_list import update_summaries
 from fedbus.bus.recording.files import Recording
 from tests.builders import RUN, START, assigned, config, labelled, planned, run_started
+from tests.vectors.run_view_json import round_json, run_json, tasks_json
 from tests.vectors.run_views import (
     NATIVE,
     WEB,
@@ -62,7 +62,7 @@ def test_the_status_of_a_run() -> None:
 
 
 def test_a_run_whose_round_waits_for_labels_is_labelling_in_every_view_and_list() -> None:
-    case, of_gateway, of_command = Case(RunView(RUN)), RunList(), {}
+    case, of_gateway, of_command = Case(RunView(RUN)), Runs(), {}
     seen = []
     for data in (run_started(config(users=2)), RoundStarted(run=RUN, round=1), labelled("u0"), labelled("u1")):
         stored = case.add(data)
