@@ -20,10 +20,10 @@ from fedbus.agents.client.trainer import Finished, Progress, SyntheticTrainer
 from fedbus.agents.core.schemas.events import RoundClosed, RoundStarted, TaskAssigned
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 

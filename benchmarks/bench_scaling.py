@@ -26,10 +26,10 @@ from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import SyntheticTrainer
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 

@@ -21,9 +21,9 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, events_of_type

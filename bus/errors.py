@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import errno
+import socket
+
 
 class FedbusError(Exception):
     """Base of all errors that fedbus raises on purpose.
@@ -150,3 +153,13 @@ class NoWordsError(FedbusError):
     """This process has not imported any event classes, so it cannot read events."""
 
     code = "no_words"
+
+
+def cannot_listen(host: str, port: int, error: OSError, *, hint: str) -> FedbusError:
+    """Return the error to raise after ``bind`` failed with ``error``; ``hint`` tells how to choose another port."""
+    if isinstance(error, socket.gaierror) or error.errno == errno.EADDRNOTAVAIL:
+        return HostUnusableError(
+            f"cannot listen on {host}: {error.strerror}",
+            hint="listen on an address of this machine, such as 127.0.0.1, or on 0.0.0.0 for all of them",
+        )
+    return PortTakenError(f"cannot listen on {host}:{port}: {error.strerror}", hint=hint)

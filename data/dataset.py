@@ -24,8 +24,7 @@ from pydantic import Field, ValidationError, model_validator
 from safetensors import safe_open
 from safetensors.numpy import save
 
-from fedbus.bus.process.files import sha256_of, write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.files import check_output, sha256_of, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError

@@ -14,7 +14,7 @@ from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
 from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
 from fedbus.artifacts.manifest import SUGGESTED, load_manifest
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.data.dataset import USERS, load_dataset
 from fedbus.data.files import some_of
 from fedbus.data.source_options import SourceOptions

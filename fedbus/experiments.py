@@ -32,7 +32,7 @@ from fedbus.agents.tools.experiments.scores import (
 )
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.results import RunFailedError
 from fedbus.run_settings import Settings, file_of_arguments, with_sources
 

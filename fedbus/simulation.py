@@ -19,7 +19,7 @@ from fedbus.agents.tools.simulation.devices import Fleet
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete
 from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
 from fedbus.bus.recording import files
-from fedbus.bus.recording.header import Include
+from fedbus.bus.recording.lines import Include
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.recordings import Recording

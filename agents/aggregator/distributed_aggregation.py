@@ -20,10 +20,10 @@ from fedbus.agents.core.rounds.partial_sums import Merge, SplitRound, select_agg
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.events import AGGREGATOR, Heartbeat, PartialSumReady
 from fedbus.agents.runtime.process import HEARTBEAT_S, own_id
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
 from fedbus.bus.process.crash_points import crash_point
+from fedbus.bus.process.tasks import background
 
 DEAD_AFTER_S = 3.5 * HEARTBEAT_S
 """Seconds without a heartbeat after which an aggregator counts as dead: two heartbeats in a row may be lost."""

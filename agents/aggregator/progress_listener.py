@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import AsyncIterator, Callable
 
 from fedbus.agents.core.schemas.events import Progress
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 
 
 class ProgressListener:

@@ -17,13 +17,13 @@ from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.events import RoundExtended, RoundPlanned, RunFinished, RunStarted
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.agents.runtime.event_loop import Follower
+from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, RoundStatus, expose, round_metrics
 from fedbus.agents.runtime.model_files import local_parents, new_arrays, put_array
-from fedbus.agents.runtime.round_metrics import MetricSource, MetricValue, RoundStatus, expose, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
-from fedbus.agents.runtime.tasks import until
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.crash_points import crash_point
+from fedbus.bus.process.tasks import until
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 

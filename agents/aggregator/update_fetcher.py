@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.state import PendingUpdate
-from fedbus.agents.runtime.tasks import gather_or_cancel
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.objects.store import SHORT, ObjectStore
 from fedbus.bus.process.batches import in_batches
+from fedbus.bus.process.tasks import gather_or_cancel
 
 MAX_BATCH_UPDATES = 128
 """Most updates in a batch. Small updates of a batch are read together, which is faster than one by one."""

@@ -17,10 +17,9 @@ from fedbus.agents.client.speed import gflops
 from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, Trainer
 from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.settings import ProcessSettings, warn_of_misspelled
-from fedbus.agents.runtime.shutdown import GONE_S, set_by_signals
-from fedbus.agents.runtime.tasks import until
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import configure
+from fedbus.bus.process.tasks import GONE_S, set_by_signals, until
 
 log = logging.getLogger(__name__)
 

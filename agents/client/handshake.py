@@ -23,7 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
     Welcome,
     parse_server_message,
 )
-from fedbus.agents.runtime.proxies import websocket_proxy
+from fedbus.agents.runtime.machine import websocket_proxy
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
 

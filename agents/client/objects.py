@@ -14,8 +14,7 @@ from pathlib import Path
 import httpx
 
 from fedbus.agents.client.address import Address, GatewayUnreachableError
-from fedbus.agents.runtime.caches import cache_folder
-from fedbus.agents.runtime.proxies import uses_proxy
+from fedbus.agents.runtime.machine import cache_folder, uses_proxy
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
 

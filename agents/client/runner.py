@@ -40,12 +40,10 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.failures import raise_first
-from fedbus.bus.process.logs import without_login
-from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.process.logs import ThrottledLog, without_login
+from fedbus.bus.process.tasks import background, raise_first
 from fedbus.bus.schemas.values import Frozen
 
 SLOTS = 2

@@ -25,9 +25,9 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.agents.runtime.tasks import gather_or_cancel
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
 
 PLATFORM: Platform = "native"

@@ -12,12 +12,12 @@ from fedbus.agents.core.rounds.open_runs_checkpoint import OpenRuns
 from fedbus.agents.core.rounds.plan import RunState, task_spec
 from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished, RunStarted
 from fedbus.agents.runtime.event_loop import Follower
-from fedbus.agents.runtime.round_metrics import MetricSource, MetricValue, RoundStatus, expose, round_metrics
+from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, RoundStatus, expose, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
-from fedbus.agents.runtime.tasks import until
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, PermissionDeniedError
 from fedbus.bus.process.crash_points import crash_point
+from fedbus.bus.process.tasks import until
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 

@@ -20,12 +20,12 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.metric import metric_in
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_remembering
-from fedbus.agents.runtime.tasks import until
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.tasks import until
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, events_of_type

@@ -21,13 +21,13 @@ from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import abort_connection
-from fedbus.agents.runtime.loopback import is_loopback
-from fedbus.agents.runtime.tasks import background
+from fedbus.agents.runtime.machine import is_loopback
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import MalformedSubjectError
 from fedbus.bus.process.logs import escaped
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.tokens import Role, id_of, operators_token
 

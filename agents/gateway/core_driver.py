@@ -34,11 +34,10 @@ from fedbus.agents.gateway.spool import Spool
 from fedbus.agents.runtime.heartbeats import CLIENTS, OUTDATED, in_heartbeats
 from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.start_position import find_start_position
-from fedbus.agents.runtime.tasks import gather_or_cancel
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.failures import raise_first
+from fedbus.bus.process.tasks import gather_or_cancel, raise_first
 from fedbus.bus.schemas.subjects import EVENTS, events_of_type
 from fedbus.bus.schemas.values import Frozen, Ref
 from fedbus.bus.workers.consumer import EventDelivery

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pydantic import ValidationError
 
 from fedbus.agents.gateway.data_messages import UNLABELLED, Problem, Report, Request
-from fedbus.agents.runtime.tasks import background
+from fedbus.bus.process.tasks import background
 
 log = logging.getLogger(__name__)
 LONGEST_S = 3_600.0

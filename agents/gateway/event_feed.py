@@ -13,8 +13,8 @@ from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.core.schemas.events import Progress, RunStarted
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import CaughtUp
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of, filter_of
 
 KEEP_ALIVE_S = 15.0

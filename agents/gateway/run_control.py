@@ -26,7 +26,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError
 from fedbus.agents.gateway.request_body import Body, OrderError, read_body
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.runtime.loopback import is_loopback
+from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError, find_models, find_run
 from fedbus.agents.runtime.run_control.run_setup import RunSources

@@ -30,9 +30,9 @@ from fedbus.agents.gateway.objects import Objects
 from fedbus.agents.gateway.run_control import POST_PATHS, RunControl
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.websocket import ClientSocket
-from fedbus.agents.runtime.loopback import is_loopback
+from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
-from fedbus.agents.runtime.round_metrics import MetricSource, MetricValue, expose
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped
 

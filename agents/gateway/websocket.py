@@ -19,7 +19,7 @@ from fedbus.agents.gateway.access import address_of
 from fedbus.agents.gateway.connection_limits import MIN_HOLD_S, AddressQueue
 from fedbus.agents.gateway.core_driver import CoreDriver, Outbox
 from fedbus.agents.gateway.uvicorn_protocols import deliver_received_frames
-from fedbus.agents.runtime.tasks import background
+from fedbus.bus.process.tasks import background
 
 CLOSE_S = 5.0
 """Seconds for a silent client to receive the reason why its connection is closed. Then the connection is dropped."""

@@ -1,4 +1,7 @@
-"""Send requests to an OpenAI-compatible API, retry temporary errors, and adapt requests that the server refuses."""
+"""Send requests to an OpenAI-compatible API, retry temporary errors, and adapt requests that the server refuses.
+
+Responses have a size limit, so that a faulty server cannot fill the memory.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +15,17 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+import httpx2
 import numpy as np
 import openai
 from numpy.typing import NDArray
-from openai import AsyncOpenAI
+from openai import AsyncOpenAI, DefaultAsyncHttpxClient
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception
 
+from fedbus.agents.core.labels.errors import ApiRefusedError
 from fedbus.agents.labeller.api_errors import (
+    MAX_RETRY_AFTER_S,
+    Messages,
     forbids_retry,
     has_no_tls,
     is_unconnected,
@@ -26,19 +33,13 @@ from fedbus.agents.labeller.api_errors import (
     most_images,
     wanted_wait_s,
 )
-from fedbus.agents.labeller.budget import Budget, Hold
-from fedbus.agents.labeller.command_context import CommandContext
-from fedbus.agents.labeller.costs import Estimate, estimate
-from fedbus.agents.labeller.errors import ApiRefusedError
-from fedbus.agents.labeller.messages import MAX_RETRY_AFTER_S, Messages
-from fedbus.agents.labeller.models import read_models
-from fedbus.agents.labeller.prompt import Prompt
-from fedbus.agents.labeller.replies import NoReply, Reply, read_reply
+from fedbus.agents.labeller.costs import Budget, Estimate, Hold, estimate, read_models
+from fedbus.agents.labeller.prompt import NoReply, Prompt, Reply, read_reply
 from fedbus.agents.labeller.request_form import RequestForm
-from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.labeller.size_limited_http import ReplyTooLongError, size_limited_client
-from fedbus.agents.runtime.tasks import background
+from fedbus.agents.labeller.settings import CommandContext, LabellerSettings
+from fedbus.agents.runtime.machine import uses_proxy
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
 
 _FIRST_BACKOFF_S = 0.5
 """Maximum seconds before the second attempt, if the server names no time.
@@ -143,8 +144,9 @@ class LabelApi:
             reraise=True,
         )
         messages = await asyncio.to_thread(self._prompt.messages, images, explain_json=self.form.explains_json)
+        expected = estimate(len(images), images[0], self._prompt, self._facts, len(images))
         try:
-            reply: Reply = await retrying(self._send, messages, parameters, self._estimate(images))
+            reply: Reply = await retrying(self._send, messages, parameters, expected)
         except openai.APIStatusError as error:
             if kind_of(error) != "temporary":
                 self._end_delay()
@@ -161,13 +163,6 @@ class LabelApi:
         """Report the end of a delay, unless a rate limit still delays the other requests."""
         if self._blocked_until <= time.monotonic():
             self._command.on_delay("")
-
-    def _estimate(self, images: Sequence[NDArray[np.uint8]]) -> Estimate:
-        height, width = images[0].shape[:2]
-        count = len(images)
-        return estimate(
-            count, height=height, width=width, prompt=self._prompt, facts=self._facts, images_per_request=count
-        )
 
     async def _send(self, messages: list[dict[str, Any]], parameters: Mapping[str, Any], expected: Estimate) -> Reply:
         """Send one request, and count its cost."""
@@ -219,7 +214,7 @@ class LabelApi:
             # This limits the whole request. The client's own timeout starts again with each byte that arrives.
             async with asyncio.timeout(self._settings.request_timeout_s):
                 raw = await create(model=self._model, messages=messages, extra_body=parameters)  # type: ignore[arg-type]
-        except ReplyTooLongError as error:
+        except _ReplyTooLongError as error:
             raise NoReply(str(error)) from None
         except TimeoutError:
             raise NoReply(f"no complete answer within {self._settings.request_timeout_s:g} s", "late") from None
@@ -355,7 +350,7 @@ async def label_api(
         base_url=base_url,
         timeout=settings.request_timeout_s,
         max_retries=0,
-        http_client=size_limited_client(settings.request_timeout_s, base_url),
+        http_client=_size_limited_client(settings.request_timeout_s, base_url),
     ) as client:
         api = LabelApi(client, settings, model=model, prompt=prompt, concurrency=concurrency, command=command)
         async with background(api.watch_silence()):
@@ -363,3 +358,43 @@ async def label_api(
                 yield api
             finally:
                 command.on_silence("")
+
+
+MOST_BYTES = 8 << 20
+"""Maximum bytes of an uncompressed response, far more than an answer about labels has."""
+MOST_COMPRESSED_BYTES = 128 << 10
+"""Maximum bytes of a compressed response, because decompression can make it a thousand times larger."""
+
+
+class _ReplyTooLongError(Exception):
+    """The response is larger than the limit."""
+
+
+class _LimitedStream(httpx2.AsyncByteStream):
+    """Body of a response that raises an error after ``most`` bytes."""
+
+    def __init__(self, stream: httpx2.AsyncByteStream, most: int) -> None:
+        self._stream, self._most = stream, most
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        left = self._most
+        async for part in self._stream:
+            left -= len(part)
+            if left < 0:
+                raise _ReplyTooLongError(f"the answer has more than {self._most} bytes")
+            yield part
+
+    async def aclose(self) -> None:
+        await self._stream.aclose()
+
+
+async def _limit_size(response: httpx2.Response) -> None:
+    assert isinstance(response.stream, httpx2.AsyncByteStream)
+    encoded = response.headers.get("content-encoding", "identity") != "identity"
+    response.stream = _LimitedStream(response.stream, MOST_COMPRESSED_BYTES if encoded else MOST_BYTES)
+
+
+def _size_limited_client(timeout_s: float, base_url: str | None = None) -> httpx2.AsyncClient:
+    """Return an HTTP client for ``AsyncOpenAI``, which closes it. It uses no proxy for a server on this machine."""
+    direct = base_url is not None and not uses_proxy(base_url)
+    return DefaultAsyncHttpxClient(timeout=timeout_s, event_hooks={"response": [_limit_size]}, trust_env=not direct)

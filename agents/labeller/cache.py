@@ -1,15 +1,18 @@
-"""Cache of answers on disk, so that later runs and repeated commands do not pay for or compute them again."""
+"""Cache answers on disk, so that later runs and repeated commands do not pay for or compute them again.
+
+An older version kept paid answers in the broker's folder. Opening the cache copies them.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import logging
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import Answer
-from fedbus.agents.labeller.earlier_cache import EARLIER_FILE, adopt_answers
 from fedbus.agents.runtime.connection import DEFAULT_STORE
 
 _WAIT_S = 20.0
@@ -45,7 +48,7 @@ class AnswerCache:
             for digest, answer in answers.items()
         ]
         with self._database:
-            self._database.executemany("INSERT OR IGNORE INTO answers VALUES (?, ?, ?, ?, ?, ?, ?)", rows)
+            self._database.executemany(_COPY, rows)
 
 
 @contextlib.contextmanager
@@ -67,7 +70,7 @@ def open_cache(path: Path, *, model: str, prompt: str, store: Path = DEFAULT_STO
             # With a write-ahead log readers never wait for writers.
             database.execute("PRAGMA journal_mode=WAL")
             database.execute(_TABLE)
-            adopt_answers(database, store / EARLIER_FILE)
+            _adopt_answers(database, store / EARLIER_FILE)
         except sqlite3.Error as error:
             raise _unusable(path, error) from None
         yield AnswerCache(database, model, prompt)
@@ -89,3 +92,42 @@ def adopt_store(store: Path, path: Path) -> None:
 
 def _unusable(path: Path, error: Exception) -> LabellingError:
     return LabellingError(f"the label cache {path} cannot be used: {error}", hint="set FEDBUS_LABELLER_CACHE")
+
+
+EARLIER_FILE = "labels.sqlite"
+"""Name of the old cache in the folder that ``fedbus up --store`` names."""
+_COLUMNS = "image, model, prompt, text, failure, prompt_tokens, completion_tokens"
+_COPY = f"INSERT OR IGNORE INTO answers ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?)"
+_COPIED = "CREATE TABLE IF NOT EXISTS copied (file TEXT PRIMARY KEY) WITHOUT ROWID"
+log = logging.getLogger(__name__)
+
+
+def _adopt_answers(cache: sqlite3.Connection, earlier: Path) -> None:
+    """Copy the answers in ``earlier`` that ``cache`` does not have, and log their number. ``earlier`` is not changed.
+
+    A file is copied again only if it has changed. So answers that the operator deletes from the cache stay deleted.
+    """
+    if not earlier.is_file():
+        return
+    file = f"{earlier.absolute()} {earlier.stat().st_mtime_ns}"
+    try:
+        # Read-only, because an older version may still use the file.
+        with contextlib.closing(sqlite3.connect(f"{earlier.absolute().as_uri()}?mode=ro", uri=True)) as old, cache:
+            cache.execute(_COPIED)
+            if cache.execute("SELECT file FROM copied WHERE file = ?", (file,)).fetchone():
+                return
+            models = [model for (model,) in old.execute("SELECT DISTINCT model FROM answers ORDER BY model")]
+            before = cache.total_changes
+            cache.executemany(_COPY, old.execute(f"SELECT {_COLUMNS} FROM answers"))
+            added = cache.total_changes - before
+            cache.execute("INSERT OR IGNORE INTO copied VALUES (?)", (file,))
+    except sqlite3.Error as error:
+        log.warning("cannot read the paid answers of an older version in %s: %s", earlier, error)
+        return
+    if added:
+        log.info(
+            "copied %d paid answers of an older version from %s; runs use them with --label-model %s",
+            added,
+            earlier,
+            " or ".join(models),
+        )

@@ -17,9 +17,9 @@ from PIL import Image
 from transformers import AutoImageProcessor, AutoModelForImageClassification
 from transformers.utils.logging import disable_progress_bar
 
+from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
-from fedbus.agents.labeller.errors import LabelModelError
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.hub import loading
 from fedbus.data.class_names import listed

@@ -1,26 +1,27 @@
-"""Label a set of images without a run, for ``fedbus data labels run`` and ``label_dataset``."""
+"""Label images or a prepared dataset without a run, for ``fedbus data labels run``, the demo and uploads."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledError
 from fedbus.agents.core.labels.label_file import LabelFile, SetAside, match_answers
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.sources import Images, image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.labeller.batch_labelling import batch_labeller, check_limit, estimate_new, prompt_version
 from fedbus.agents.labeller.cache import open_cache
-from fedbus.agents.labeller.command_context import FOR_DATA_LABELS
-from fedbus.agents.labeller.costs import Estimate
-from fedbus.agents.labeller.model_provider import model_labeller
-from fedbus.agents.labeller.models import read_models
+from fedbus.agents.labeller.costs import Estimate, read_models
+from fedbus.agents.labeller.openai_provider import batch_labeller, check_limit, estimate_new, prompt_version
 from fedbus.agents.labeller.prompt import Prompt
-from fedbus.agents.labeller.providers import read_recorded
-from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.labeller.providers import model_labeller, read_recorded
+from fedbus.agents.labeller.settings import FOR_DATA_LABELS, LabellerSettings
+from fedbus.data.dataset import load_dataset
+from fedbus.data.relabel import write_labels
 
 
 def estimate_images(
@@ -82,3 +83,61 @@ async def _answers(
             return await classifier.answers(images)
     async with batch_labeller(classes, spec, settings, replace(FOR_DATA_LABELS, on_answers=on_answers)) as labeller:
         return await labeller.answers(images)
+
+
+async def label_dataset(
+    folder: Path,
+    spec: LabellingSpec,
+    settings: LabellerSettings,
+    *,
+    progress: Callable[[int, int], None] = lambda done, total: None,
+    drop_unlabelled: bool = False,
+) -> int:
+    """Label all images of a dataset, write the labels into its manifest, and return how many images got one.
+
+    Args:
+        folder: folder of the dataset.
+        spec: the provider of the labels, and its settings. With ``truth``, the images keep their labels.
+        settings: the labeller's settings on this machine.
+        progress: called with the number of finished images, and that of all.
+        drop_unlabelled: remove the images without a label from the dataset. An evaluation needs labels for all.
+
+    Raises:
+        DatasetError: the dataset is missing or damaged, or has no images.
+        LabelsFileError: the dataset has no classes.
+        NothingLabelledError: no image got a label. The dataset keeps its labels.
+        LabellingError: see ``label_images``.
+        ApiUnavailableError: see ``label_images``.
+    """
+    dataset = load_dataset(folder)
+    if not dataset.classes:
+        raise LabelsFileError(f"{folder} has no classes", hint="prepare it with --artifacts, which have class names")
+    done, total = 0, len(dataset)
+
+    def advance(answered: int) -> None:
+        nonlocal done
+        done += answered
+        progress(done, total)
+
+    entries = dataset.manifest.images
+    if spec.provider == "truth":
+        labels = {entry.id: entry.label for entry in entries if entry.label is not None}
+    else:
+        images = {entry.id: image for entry, image in zip(entries, dataset.images, strict=True)}
+        labels = (await label_images(images, dataset.classes, spec, settings, on_answers=advance)).matched
+    if not labels:
+        raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
+    write_labels(dataset, labels, dataset.classes, drop_unlabelled=drop_unlabelled)
+    if done < total:
+        progress(total, total)
+    return len(labels)
+
+
+def why_unlabelled(spec: LabellingSpec, settings: LabellerSettings) -> str:
+    """Return why an image classifier leaves images without a label, or an empty text for other providers."""
+    if spec.provider != "model":
+        return ""
+    return (
+        f"{spec.model} labels only what it is at least {100 * settings.min_probability:g}% sure of; "
+        "FEDBUS_LABELLER_MIN_PROBABILITY=0 labels all"
+    )

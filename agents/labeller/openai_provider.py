@@ -1,49 +1,261 @@
-"""The label provider ``openai``, which asks a vision model behind the OpenAI API."""
+"""The label provider ``openai``, which asks a vision model behind the OpenAI API.
+
+It asks about several images in one request, and caches the answers, because each costs money.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+import hashlib
+import json
+import logging
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import Literal
 
-from fedbus.agents.core.labels.labels import UserLabels, settle
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.labels.errors import CostLimitError, UnreadableRepliesError
+from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import LabelMatcher
+from fedbus.agents.core.labels.sources import Images, image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
-from fedbus.agents.labeller.batch_labelling import BatchLabeller, batch_labeller, check_limit
-from fedbus.agents.labeller.command_context import FOR_RUNS, CommandContext
-from fedbus.agents.labeller.costs import NOTHING
-from fedbus.agents.labeller.providers import LoadImages
-from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.labeller.api import LabelApi, label_api
+from fedbus.agents.labeller.api_errors import THINK_LESS
+from fedbus.agents.labeller.cache import AnswerCache, open_cache
+from fedbus.agents.labeller.costs import NOTHING, Estimate, ModelFacts, dollars, estimate, read_models
+from fedbus.agents.labeller.prompt import Prompt, Reply
+from fedbus.agents.labeller.providers import LoadImages, Provider, labels_from
+from fedbus.agents.labeller.settings import FOR_RUNS, CommandContext, LabellerSettings
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import gather_or_cancel
+
+Batch = dict[str, NDArray[np.uint8]]
+"""Images by digest."""
+Tokens = tuple[int, int]
+"""Prompt tokens and completion tokens."""
+_CHECK_EVERY_S = 0.1
+"""Seconds between two checks, while closing, whether requests are still in flight."""
+_FIRST_REPLIES = 4
+"""Minimum number of unreadable replies before a model without a readable one counts as unsuitable. A few replies can be
+bad by chance, and each costs money."""
+log = logging.getLogger(__name__)
 
 
-class OpenAIProvider:
-    """Ask the model about each user's images, and match its answers to the classes."""
+class BatchLabeller:
+    """Ask about ``images_per_request`` images in one request, or fewer if the API refuses so many.
+
+    A batch that is refused, or whose reply cannot be read, is split into smaller ones. So one image does not cost the
+    others their labels. If no reply is readable from the beginning, and no single image explains it, labelling ends
+    with an error.
+    """
 
     def __init__(
-        self, labeller: BatchLabeller, spec: LabellingSpec, settings: LabellerSettings, load: LoadImages
+        self,
+        api: LabelApi,
+        cache: AnswerCache,
+        prompt: Prompt,
+        spec: LabellingSpec,
+        settings: LabellerSettings,
+        command: CommandContext,
     ) -> None:
-        self._model = spec.model
-        self.prompt_version: str | None = labeller.prompt_version
-        self.users_at_once = spec.concurrency
-        self._labeller, self._load, self._max_cost = labeller, load, settings.max_cost
-        self._matcher = LabelMatcher(labeller.prompt.classes, threshold=settings.match_threshold)
+        self._prompt = prompt
+        self.prompt_version = prompt_version(prompt, settings)
+        self._facts = read_models(settings.prices).facts(spec.model)
+        self._api, self._cache, self._spec, self._settings, self._command = api, cache, spec, settings, command
+        self._answers: dict[str, asyncio.Future[Answer]] = {}
+        self._running: set[asyncio.Task[None]] = set()
+        self._readable = False
+        """Whether any reply could be read so far."""
+        self._suspects: set[str] | None = None
+        """Digests of the images that were in every unreadable reply. One of them may be the reason."""
+        self._unreadable = 0
 
-    async def label(self, user: UserShard) -> UserLabels:
-        """Return the user's labels. Images without a usable answer are dropped."""
-        return settle(await self._labeller.answers(await self._load(user.shard)), self._matcher)
+    def estimate(self, images: Images, seen: set[str]) -> Estimate:
+        """Estimate the cost of the images that are neither cached nor in ``seen``, and add them to ``seen``."""
+        return estimate_new(images, seen, self._cache, self._prompt, self._spec, self._facts)
 
-    async def check_cost(self, users: Sequence[UserShard]) -> None:
-        """Estimate the cost of labelling these users, if there is a limit.
+    async def answers(self, images: Images) -> list[Answer]:
+        """Return the model's answer about each image. Equal images cost only once.
+
+        Args:
+            images: arrays uint8 [height, width, channels].
 
         Raises:
-            CostLimitError: the estimate is above the limit, or the model's price is unknown.
+            LabellingError: the API refuses the requests, no reply can be read, or the cost limit is reached.
+            ApiUnavailableError: the API does not answer.
         """
-        if self._max_cost is None:
+        digests = [image_digest(image) for image in images]
+        new = {digest: image for digest, image in zip(digests, images, strict=True) if digest not in self._answers}
+        known = self._cache.find(new)
+        for digest in new:
+            self._answers[digest] = asyncio.get_running_loop().create_future()
+            if digest in known:
+                self._answers[digest].set_result(known[digest])
+        missing = iter((digest, image) for digest, image in new.items() if digest not in known)
+        batches = iter(lambda: dict(islice(missing, self._spec.images_per_request)), {})
+        try:
+            await gather_or_cancel(self._ask_in_task(batch) for batch in batches)
+        except BaseException:
+            # Other callers may wait for the same answers. They belong to the same labelling, which ends now.
+            for digest in new:
+                self._answers[digest].cancel()
+            raise
+        return [await asyncio.shield(self._answers[digest]) for digest in digests]
+
+    async def close(self, *, finish: bool) -> None:
+        """Cancel all requests. With ``finish``, first wait for the replies to those in flight, which are paid for."""
+        while finish and self._running and self._api.under_way:
+            await asyncio.wait(self._running, timeout=_CHECK_EVERY_S, return_when=asyncio.FIRST_COMPLETED)
+        for task in self._running:
+            task.cancel()
+        await asyncio.gather(*self._running, return_exceptions=True)
+
+    async def _ask_in_task(self, batch: Batch) -> None:
+        """Ask about a batch in a separate task, which continues if another batch fails; ``close`` ends it."""
+        task = asyncio.create_task(self._ask(batch))
+        self._running.add(task)
+        task.add_done_callback(self._done)
+        await asyncio.shield(task)
+
+    def _done(self, task: asyncio.Task[None]) -> None:
+        self._running.discard(task)
+        if not task.cancelled() and isinstance(error := task.exception(), FedbusError):
+            self._api.stop(error)
+
+    async def _ask(self, batch: Batch, *, attempt: int = 1, spent: Tokens = (0, 0)) -> None:
+        """Get the answers about a batch and deliver them. ``spent`` are the tokens of earlier attempts."""
+        reply = await self._api.ask(list(batch.values()))
+        spent = (spent[0] + reply.prompt_tokens, spent[1] + reply.completion_tokens)
+        if reply.out_of_tokens:
+            # The API client has raised the token limit, so the same request may succeed now.
+            await self._ask(batch, attempt=attempt, spent=spent)
             return
-        total, seen = NOTHING, set[str]()
-        for user in users:
-            total += self._labeller.estimate(await self._load(user.shard), seen)
-        check_limit(total, self._max_cost, self._model, FOR_RUNS)
+        self._check_readable(reply, batch.keys())
+        if reply.answers is None and len(batch) > 1:
+            # Split into parts of the size that the API accepts, or into halves if that is unknown.
+            most, items = self._api.form.most_images or len(batch), iter(batch.items())
+            while part := dict(islice(items, most if most < len(batch) else len(batch) // 2)):
+                await self._ask(part, spent=spent)
+                spent = (0, 0)
+        elif reply.failure == "failed" and attempt < self._settings.attempts:
+            await self._ask(batch, attempt=attempt + 1, spent=spent)
+        else:
+            texts = reply.answers or [None] * len(batch)
+            self._deliver(batch, [Answer(text, _failure(reply)) for text in texts], spent)
+
+    def _deliver(self, batch: Iterable[str], answers: Sequence[Answer], spent: Tokens) -> None:
+        """Cache the answers and give them to the callers. The tokens are split so that their sum is exact."""
+        count = len(answers)
+        by_digest = {
+            digest: replace(
+                answer, prompt_tokens=(spent[0] + index) // count, completion_tokens=(spent[1] + index) // count
+            )
+            for index, (digest, answer) in enumerate(zip(batch, answers, strict=True))
+        }
+        self._cache.keep({digest: answer for digest, answer in by_digest.items() if answer.failure != "failed"})
+        self._command.on_answers(len(by_digest))
+        for digest, answer in by_digest.items():
+            # The future is cancelled if another batch has ended the labelling.
+            if not self._answers[digest].done():
+                self._answers[digest].set_result(answer)
+
+    def _check_readable(self, reply: Reply, images: Collection[str]) -> None:
+        """Raise an error if no reply was readable so far, and neither an image nor the batch size explains it.
+
+        Raises:
+            UnreadableRepliesError: the model is unsuitable.
+        """
+        self._readable = self._readable or reply.answers is not None
+        if self._readable or not reply.problem or (len(images) > 1 and reply.fewer_may_help):
+            return
+        self._unreadable += 1
+        self._suspects = set(images) if self._suspects is None else self._suspects & set(images)
+        if self._unreadable >= _FIRST_REPLIES and not self._suspects:
+            raise UnreadableRepliesError(
+                f"the first {self._unreadable} replies of {self._spec.model} cannot be read: {reply.problem}",
+                hint=THINK_LESS
+                if reply.is_reasoning
+                else f"use a model that answers in JSON ({self._command.model}), or ask about fewer images at a time "
+                f"({self._command.images_per_request})",
+            )
+
+
+def estimate_new(
+    images: Images, seen: set[str], cache: AnswerCache, prompt: Prompt, spec: LabellingSpec, facts: ModelFacts
+) -> Estimate:
+    """Estimate the cost of images that are neither in the cache nor in ``seen``, and add them to ``seen``.
+
+    All images must have the same size.
+    """
+    new = {image_digest(image) for image in images} - seen
+    seen |= new
+    return estimate(len(new) - len(cache.find(new)), images[0], prompt, facts, spec.images_per_request)
+
+
+def _failure(reply: Reply) -> Literal["", "refused", "failed"]:
+    return "failed" if reply.failure == "too_many" else reply.failure
+
+
+def check_limit(total: Estimate, max_cost: float | None, model: str, command: CommandContext) -> None:
+    """Check an estimate against the cost limit, if there is one.
+
+    Raises:
+        CostLimitError: the estimate is above the limit, or the model's price is unknown.
+    """
+    if max_cost is None:
+        return
+    if total.cost is None:
+        raise CostLimitError(
+            f"the price of {model} is unknown",
+            hint=f'name a TOML file in FEDBUS_LABELLER_PRICES with the lines [models."{model}"], input = … and '
+            "output = … (US dollars per million tokens)",
+        )
+    if total.cost > max_cost:
+        raise CostLimitError(
+            f"{total.images} images may cost {dollars(total.cost)}, the limit is {dollars(max_cost)}",
+            hint=f"raise the limit ({command.max_cost}), use low detail or put more images into a request "
+            f"({command.images_per_request})",
+        )
+
+
+def prompt_version(prompt: Prompt, settings: LabellerSettings) -> str:
+    """Return the prompt version for events and for the cache. Parameters that the operator adds are part of it."""
+    if not settings.request:
+        return prompt.version
+    own = json.dumps(settings.request, sort_keys=True)
+    return f"{prompt.version}-{hashlib.sha256(own.encode()).hexdigest()[:8]}"
+
+
+@contextlib.asynccontextmanager
+async def batch_labeller(
+    classes: Sequence[str], spec: LabellingSpec, settings: LabellerSettings, command: CommandContext
+) -> AsyncIterator[BatchLabeller]:
+    """Yield a labeller for these classes, and close its connections and its cache at the end.
+
+    Raises:
+        LabellingError: the API key is missing, or the cache or the price file cannot be used.
+    """
+    prompt = Prompt(tuple(classes), spec.detail)
+    async with label_api(
+        settings, model=spec.model, prompt=prompt, concurrency=spec.concurrency, command=command
+    ) as api:
+        with open_cache(settings.cache, model=spec.model, prompt=prompt_version(prompt, settings)) as cache:
+            labeller = BatchLabeller(api, cache, prompt, spec, settings, command)
+            finish = True
+            try:
+                yield labeller
+            except BaseException as error:
+                # After Ctrl+C or an unexpected error, do not wait for the replies.
+                finish = isinstance(error, FedbusError)
+                raise
+            finally:
+                await labeller.close(finish=finish)
+            log.info("%d requests to %s", api.requests, spec.model)
 
 
 @contextlib.asynccontextmanager
@@ -53,11 +265,20 @@ async def openai_provider(
     settings: LabellerSettings,
     load: LoadImages,
     command: CommandContext = FOR_RUNS,
-) -> AsyncIterator[OpenAIProvider]:
+) -> AsyncIterator[Provider]:
     """Yield the provider for one run, and close its connections and its cache at the end.
 
     Raises:
         LabellingError: the API key is missing, or the cache cannot be used.
     """
     async with batch_labeller(classes, spec, settings, command) as labeller:
-        yield OpenAIProvider(labeller, spec, settings, load)
+
+        async def check_cost(users: Sequence[UserShard]) -> None:
+            if settings.max_cost is not None:
+                total, seen = NOTHING, set[str]()
+                for user in users:
+                    total += labeller.estimate(await load(user.shard), seen)
+                check_limit(total, settings.max_cost, spec.model, FOR_RUNS)
+
+        label = labels_from(labeller.answers, load, LabelMatcher(classes, threshold=settings.match_threshold))
+        yield Provider(label, spec.concurrency, labeller.prompt_version, check_cost)

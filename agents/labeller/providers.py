@@ -1,30 +1,38 @@
-"""Interface of the label providers, and the two that need no model.
+"""Provide the labels of a run from the sources that need no API.
 
-``truth`` uses the dataset's own labels, and ``recorded`` a file of answers.
+``truth`` uses the dataset's own labels, ``recorded`` a file of answers, and ``model`` an image classifier on this
+machine. The provider ``openai`` has its own module, because its package takes seconds to import.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from dataclasses import dataclass
 from importlib.util import find_spec
+from itertools import chain
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.errors import LabelsFileError
-from fedbus.agents.core.labels.labels import UserLabels
+from fedbus.agents.core.labels.errors import LabelModelError, LabelsFileError
+from fedbus.agents.core.labels.labels import Answer, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import RecordedAnswers, SimulatedLabeller
+from fedbus.agents.core.labels.sources import Images, RecordedAnswers, SimulatedLabeller, image_digest
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
-from fedbus.agents.labeller.errors import LabelModelError
+from fedbus.agents.labeller.cache import AnswerCache, open_cache
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.encodings import read_text
 
+LabelUser = Callable[[UserShard], Coroutine[Any, Any, UserLabels]]
 LoadImages = Callable[[Ref], Awaitable[NDArray[np.uint8]]]
 """Function that reads a user's images: uint8 [n, height, width, channels]."""
 
@@ -66,69 +74,58 @@ def _check_model(source: str) -> None:
         raise LabelModelError(error.message, hint=error.hint) from None
 
 
-class Provider(Protocol):
-    """Source of labels.
+async def _is_free(users: Sequence[UserShard]) -> None:
+    """Accept any users, because their labels cost nothing."""
+
+
+@dataclass(frozen=True)
+class Provider:
+    """Source of the labels of a run.
 
     Attributes:
-        prompt_version: version of the prompt, or None if the provider has no prompt.
+        label: returns the labels of a user's examples, in their order. It raises a ``LabellingError`` if an operator
+            has to change something first, and ``ApiUnavailableError`` if an API does not answer at the moment.
         users_at_once: number of users to label in parallel. Their labels are published together.
+        prompt_version: version of the prompt, or None if the provider has no prompt.
+        check_cost: raises ``CostLimitError`` if labelling these users is expected to cost more than the limit.
     """
 
-    prompt_version: str | None
+    label: LabelUser
     users_at_once: int
-
-    async def check_cost(self, users: Sequence[UserShard]) -> None:
-        """Check the expected cost of labelling these users, before the first paid request.
-
-        Raises:
-            CostLimitError: the expected cost is above the limit.
-        """
-
-    async def label(self, user: UserShard) -> UserLabels:
-        """Return the labels of the user's images, in the order of the images.
-
-        Raises:
-            LabellingError: the images cannot be labelled until an operator changes something.
-            ApiUnavailableError: the API of the provider ``openai`` does not answer at the moment.
-        """
-
-
-class FreeProvider:
-    """Base of the providers that cost nothing."""
-
     prompt_version: str | None = None
-
-    async def check_cost(self, users: Sequence[UserShard]) -> None:
-        """Do nothing: these providers are free."""
+    check_cost: Callable[[Sequence[UserShard]], Awaitable[None]] = _is_free
 
 
-class TruthProvider(FreeProvider):
-    """The dataset's own labels with random errors, for simulations."""
+def truth_provider(labeller: SimulatedLabeller) -> Provider:
+    """Return the provider of the dataset's own labels, some of them replaced at random."""
 
-    users_at_once = 10_000
-    """A label takes microseconds, so publishing many users together is what makes this provider fast."""
+    async def label(user: UserShard) -> UserLabels:
+        return labeller.label(user.user)
 
-    def __init__(self, labeller: SimulatedLabeller) -> None:
-        self._labeller = labeller
-
-    async def label(self, user: UserShard) -> UserLabels:
-        """Return the user's true labels, some of them replaced at random."""
-        return self._labeller.label(user.user)
+    # A label takes microseconds, so publishing many users together is what makes this provider fast.
+    return Provider(label, users_at_once=10_000)
 
 
-class RecordedProvider(FreeProvider):
-    """Labels from a file of recorded answers."""
+def recorded_provider(path: Path | None, load: LoadImages, matcher: LabelMatcher) -> Provider:
+    """Return the provider of the answers in a file."""
+    answers = read_recorded(path)
 
-    users_at_once = 64
-    """Bounds the memory, because the images of these users are loaded together."""
+    async def label(user: UserShard) -> UserLabels:
+        return answers.label(user.user, await load(user.shard), matcher)
 
-    def __init__(self, path: Path | None, load: LoadImages, matcher: LabelMatcher) -> None:
-        self._answers = read_recorded(path)
-        self._load, self._matcher = load, matcher
+    # The images of these users are in memory together.
+    return Provider(label, users_at_once=64)
 
-    async def label(self, user: UserShard) -> UserLabels:
-        """Return the user's recorded answers, matched to the classes."""
-        return self._answers.label(user.user, await self._load(user.shard), self._matcher)
+
+def labels_from(
+    answers: Callable[[Images], Awaitable[list[Answer]]], load: LoadImages, matcher: LabelMatcher
+) -> LabelUser:
+    """Return a function that gets a model's answers about a user's images, and matches them to the classes."""
+
+    async def label(user: UserShard) -> UserLabels:
+        return settle(await answers(await load(user.shard)), matcher)
+
+    return label
 
 
 def read_recorded(path: Path | None) -> RecordedAnswers:
@@ -141,3 +138,66 @@ def read_recorded(path: Path | None) -> RecordedAnswers:
         raise LabelsFileError(f"{path} is not JSON") from None
     except OSError as error:
         raise LabelsFileError(f"{path} cannot be read: {error.strerror}", hint="check FEDBUS_LABELS_FILE") from None
+
+
+if TYPE_CHECKING:
+    from fedbus.agents.labeller.image_classifier import ImageClassifier
+
+_BATCH = 4
+"""Images that one core classifies together. Larger batches are not faster, and show less progress."""
+
+
+class ModelLabeller:
+    """Ask an image classifier about images, and cache its answers."""
+
+    def __init__(self, classifier: ImageClassifier, cache: AnswerCache, on_answers: Callable[[int], None]) -> None:
+        self._classifier, self._cache, self._on_answers = classifier, cache, on_answers
+
+    async def answers(self, images: Images) -> list[Answer]:
+        """Return the class of each image, uint8 [height, width, channels]. Equal images are classified once."""
+        digests = [image_digest(image) for image in images]
+        by_digest = dict(zip(digests, images, strict=True))
+        answers = self._cache.find(by_digest)
+        if answers:
+            self._on_answers(len(answers))
+        new = [digest for digest in by_digest if digest not in answers]
+        at_once = _BATCH * available_cores()
+        for start in range(0, len(new), at_once):
+            group = new[start : start + at_once]
+            batches = [[by_digest[digest] for digest in group[at : at + _BATCH]] for at in range(0, len(group), _BATCH)]
+            given = await asyncio.gather(*(asyncio.to_thread(self._classifier.classify, batch) for batch in batches))
+            classified = dict(zip(group, chain(*given), strict=True))
+            self._cache.keep(classified)
+            self._on_answers(len(classified))
+            answers |= classified
+        return [answers[digest] for digest in digests]
+
+
+@contextlib.asynccontextmanager
+async def model_labeller(
+    classes: Sequence[str],
+    spec: LabellingSpec,
+    settings: LabellerSettings,
+    on_answers: Callable[[int], None] = lambda _: None,
+) -> AsyncIterator[ModelLabeller]:
+    """Load the model, and yield a labeller for these classes.
+
+    Args:
+        on_answers: called with the number of images in a batch when they are classified, and with that of all images
+            that the cache knows.
+
+    Raises:
+        LabelModelError: a package is missing, or the model cannot be loaded or knows none of the classes.
+        LabellingError: the cache cannot be used.
+    """
+
+    def load() -> ImageClassifier:
+        check_provider(spec.provider, settings, model=spec.model)
+        from fedbus.agents.labeller.image_classifier import ImageClassifier
+
+        return ImageClassifier(spec.model, classes, settings.min_probability)
+
+    # In a thread, because the heartbeats continue meanwhile.
+    classifier = await asyncio.to_thread(load)
+    with open_cache(settings.cache, model=spec.model, prompt=classifier.version) as cache:
+        yield ModelLabeller(classifier, cache, on_answers)

@@ -1,4 +1,7 @@
-"""The labeller agent. It handles ``run.started`` and publishes one ``images.labelled`` for each user of the run."""
+"""The labeller agent. It handles ``run.started`` and publishes one ``images.labelled`` for each user of the run.
+
+Several labellers can work on one run. Each skips the users whose ``images.labelled`` it has read.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +12,7 @@ import random
 from collections.abc import AsyncIterator, Coroutine, Sequence
 from functools import partial
 from importlib import import_module
+from itertools import islice
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -16,28 +20,31 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.labels.errors import LabellingError, TruthMissingError
+from fedbus.agents.core.labels.errors import ApiUnavailableError, LabellingError, TruthMissingError
 from fedbus.agents.core.labels.labels import UserLabels, fitting, images_labelled
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import SimulatedLabeller
-from fedbus.agents.core.schemas.events import RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import ImagesLabelled, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.labeller.command_context import CommandContext
-from fedbus.agents.labeller.errors import ApiUnavailableError
-from fedbus.agents.labeller.model_provider import ModelProvider, model_labeller
-from fedbus.agents.labeller.models import shutdown_notice
-from fedbus.agents.labeller.providers import Provider, RecordedProvider, TruthProvider, check_provider
-from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.labeller.unlabelled_users import UnlabelledUsers, labelled_users
+from fedbus.agents.labeller.costs import shutdown_notice
+from fedbus.agents.labeller.providers import (
+    Provider,
+    check_provider,
+    labels_from,
+    model_labeller,
+    recorded_provider,
+    truth_provider,
+)
+from fedbus.agents.labeller.settings import CommandContext, LabellerSettings
 from fedbus.agents.runtime.heartbeats import is_delayed, report_delay, report_silence
 from fedbus.agents.runtime.location import TRUTH_FILE, Location
-from fedbus.agents.runtime.round_metrics import age_s
+from fedbus.agents.runtime.metric_values import age_s
 from fedbus.agents.runtime.start_position import find_start_position
-from fedbus.agents.runtime.tasks import background, gather_or_cancel, until
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import CaughtUp, EventBus
 from fedbus.bus.process.crash_points import crash_point
+from fedbus.bus.process.tasks import background, gather_or_cancel, until
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import events_of_type
@@ -124,7 +131,7 @@ class Labeller:
             report_delay(started.run, "")
             return
         try:
-            async with labelled_users(self._bus, started.run) as done:
+            async with _labelled_users(self._bus, started.run) as done:
                 if len(done) < started.users:
                     work = self._label_remaining(started, done, cause, helps=helps)
                     await (self._until_run_ends(started.run, work) if _may_wait(started) else work)
@@ -172,8 +179,9 @@ class Labeller:
             if helps:
                 # The other labeller takes the users in order. A random order avoids labelling the same ones.
                 random.shuffle(waiting)
-            queue = UnlabelledUsers(waiting, done)
-            while users := queue.take(provider.users_at_once):
+            # Other labellers add to ``done`` meanwhile. Two labellers may still label the same user at once.
+            remaining = (user for user in waiting if user.user not in done)
+            while users := list(islice(remaining, provider.users_at_once)):
                 if await self._has_ended(started.run):
                     return
                 await self._publish(started, provider, users, await gather_or_cancel(map(provider.label, users)), cause)
@@ -184,14 +192,15 @@ class Labeller:
         if spec.provider == "truth":
             truth, seed = await self._truth(dataset), started.config.seed
             classes = len(dataset.classes)
-            yield TruthProvider(SimulatedLabeller(truth, classes=classes, error_rate=spec.error_rate, seed=seed))
+            yield truth_provider(SimulatedLabeller(truth, classes=classes, error_rate=spec.error_rate, seed=seed))
         elif spec.provider == "recorded":
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
-            yield RecordedProvider(self._settings.labels_file, self._images, matcher)
+            yield recorded_provider(self._settings.labels_file, self._images, matcher)
         elif spec.provider == "model":
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
             async with model_labeller(dataset.classes, spec, self._settings) as labeller:
-                yield ModelProvider(labeller, self._images, matcher)
+                # Users share the cores, so labelling several at once is not faster.
+                yield Provider(labels_from(labeller.answers, self._images, matcher), users_at_once=1)
         else:
             # Report a missing key before the import, which takes seconds on a busy machine. In a thread, it does not
             # stop the heartbeats.
@@ -274,3 +283,22 @@ async def serve(bus: Bus, stop: asyncio.Event) -> None:
         background(labeller.help_others()),
     ):
         await until(stop, work(consumer, labeller.handle, concurrency=RUNS_AT_ONCE))
+
+
+@contextlib.asynccontextmanager
+async def _labelled_users(bus: EventBus, run: str) -> AsyncIterator[set[str]]:
+    """Yield the names of the users with labels, as a set that grows with each new event until the block ends."""
+    labelled: set[str] = set()
+    is_complete = asyncio.Event()
+
+    async def follow() -> None:
+        async with bus.follow(events_of_type("images.labelled", run)) as items:
+            async for item in items:
+                if isinstance(item, CaughtUp):
+                    is_complete.set()
+                elif isinstance(item.event.data, ImagesLabelled):
+                    labelled.add(item.event.data.user)
+
+    async with background(follow()):
+        await is_complete.wait()
+        yield labelled

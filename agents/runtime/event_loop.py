@@ -19,10 +19,10 @@ from datetime import UTC, datetime
 from typing import Protocol
 
 from fedbus.agents.runtime.start_position import StartPosition, find_start_position
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import Bus, CaughtUp, Published
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.crash_points import crash_point
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, event_subject

@@ -10,7 +10,7 @@ import logging
 import sqlite3
 from pathlib import Path
 
-from fedbus.agents.runtime.caches import cache_folder
+from fedbus.agents.runtime.machine import cache_folder
 
 MAX_BYTES = 4 << 30
 """Largest size of all results. Those of 14,000 images take 43 MB if a ViT-base trains its head, and 8 GB with its last

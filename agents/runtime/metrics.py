@@ -19,7 +19,7 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import BaseRoute, Route, request_response
 from starlette.types import ASGIApp
 
-from fedbus.agents.runtime.round_metrics import MetricSource, MetricValue
+from fedbus.agents.runtime.metric_values import MetricSource, MetricValue
 from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus

@@ -15,7 +15,7 @@ from fedbus.agents.core.rounds.server_update import NewArray, in_memory
 from fedbus.agents.core.schemas.events import RoundPlanned
 from fedbus.bus.interface import Objects
 from fedbus.bus.objects.reader import SMALL
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.schemas.values import Ref
 
 

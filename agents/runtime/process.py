@@ -1,4 +1,7 @@
-"""Run an agent process: configure logging, connect to the broker, publish heartbeats, and stop on a signal."""
+"""Run an agent process: configure logging, connect to the broker, publish heartbeats, and stop on a signal.
+
+An agent waits for its broker, and reads address and login again for each attempt. So processes can start in any order.
+"""
 
 from __future__ import annotations
 
@@ -16,19 +19,17 @@ from datetime import UTC, datetime
 from typing import NoReturn
 
 from fedbus.agents.core.schemas.events import Heartbeat
-from fedbus.agents.runtime.connect import connect_with_retry
 from fedbus.agents.runtime.connection import BrokerDiscovery
 from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.heartbeats import heartbeat_values
-from fedbus.agents.runtime.round_metrics import collect_sources
+from fedbus.agents.runtime.metric_values import collect_sources
 from fedbus.agents.runtime.settings import MetricsSettings, ProcessSettings, warn_of_misspelled, wrong_setting
-from fedbus.agents.runtime.shutdown import GONE_S, set_by_signals
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.folders import remove_left_behind
-from fedbus.bus.process.logs import configure
+from fedbus.bus.errors import BrokerUnavailableError, FedbusError
+from fedbus.bus.process.files import remove_left_behind
+from fedbus.bus.process.logs import ThrottledLog, configure
+from fedbus.bus.process.tasks import GONE_S, background, set_by_signals
 from fedbus.bus.schemas.payload import SITE
 
 Body = Callable[[Bus, asyncio.Event], Awaitable[None]]
@@ -165,3 +166,35 @@ async def _send_heartbeats(bus: Bus, role: str) -> None:
         uptime_s = time.monotonic() - started
         await bus.publish_live(Heartbeat(role=role, id=process, time=now, uptime_s=uptime_s, state=state))
         await asyncio.sleep(HEARTBEAT_S)
+
+
+ATTEMPT_S = 2.0
+"""Seconds for one attempt. It is short because each attempt reads the settings again, which may have changed."""
+PAUSE_S = 0.5
+"""Seconds between two attempts. Without a pause, a wrong login would flood the broker, which refuses it at once."""
+
+
+@contextlib.asynccontextmanager
+async def connect_with_retry(
+    load_settings: Callable[[], BusSettings], *, name: str, warn: Callable[[str], object]
+) -> AsyncIterator[Bus]:
+    """Yield a connected bus, as ``Bus.connect`` does.
+
+    Retry while the broker is away or refuses the login, because an operator can correct both while this process waits.
+
+    Args:
+        load_settings: returns the broker's address and login. It is called again for each attempt to connect or
+            reconnect.
+        name: name of this process at the broker.
+        warn: logs a line with the reason for waiting: a new reason at once, a known one every ten seconds.
+    """
+    reminder = ThrottledLog(warn)
+    async with contextlib.AsyncExitStack() as stack:
+        while True:
+            try:
+                bus = await stack.enter_async_context(Bus.connect(load_settings, name=name, wait_s=ATTEMPT_S))
+                break
+            except BrokerUnavailableError as error:
+                reminder.waits(f"{error.message} ({error.hint}); trying again")
+            await asyncio.sleep(PAUSE_S)
+        yield bus

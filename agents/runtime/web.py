@@ -11,8 +11,8 @@ from typing import Any
 
 import uvicorn
 
-from fedbus.agents.runtime.tasks import background
-from fedbus.bus.process.listen_errors import cannot_listen
+from fedbus.bus.errors import cannot_listen
+from fedbus.bus.process.tasks import background
 
 BACKLOG = 1024
 """Connections that may wait to be accepted, for the moment in which many clients reconnect to a gateway."""

@@ -16,8 +16,7 @@ from pathlib import Path
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, WEIGHTS_FILE, ArtifactFile, describe_file
-from fedbus.bus.process.files import try_lock, write_atomically
-from fedbus.bus.process.outputs import NOTHING, check_output
+from fedbus.bus.process.files import NOTHING, check_output, try_lock, write_atomically
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.texts import TOKENIZER_NAME

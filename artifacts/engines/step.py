@@ -16,7 +16,7 @@ from fedbus.artifacts.engines.sessions import OPEN_ERRORS, InferenceSession, ort
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.graph_names import ANCHOR, FEATURES, INPUTS, PARAMETERS, RATE, STATE, STEP, TARGETS
 from fedbus.artifacts.manifest import WEIGHTS_FILE, ArtifactManifest, StepSpec
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 
 _Floats = NDArray[np.float32]
 

@@ -32,7 +32,7 @@ from benchmarks.scenario.photos import write_photos
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
-from fedbus.agents.labeller.label_dataset import label_dataset
+from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data

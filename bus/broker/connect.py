@@ -15,7 +15,7 @@ from fedbus.bus.broker.outdated_broker import may_be_unknown
 from fedbus.bus.broker.server_check import TlsEnforcingClient, TlsMissingError
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerUnavailableError
-from fedbus.bus.process.throttled_log import REMIND_S
+from fedbus.bus.process.logs import REMIND_S
 
 CANCEL_AGAIN_S = 0.1
 """Seconds between two cancellations of an attempt to connect, because nats-py 2.16 can swallow one."""

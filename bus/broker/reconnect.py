@@ -20,7 +20,7 @@ from fedbus.bus.broker.error_codes import reason, refusal
 from fedbus.bus.broker.server_check import TlsMissingError
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import PermissionDeniedError
-from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.process.logs import ThrottledLog
 
 GRACE_S = 15.0
 """Seconds for which a broker may lack events after a reconnect. A member of a cluster that has just started copies them

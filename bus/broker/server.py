@@ -23,10 +23,9 @@ from pydantic import SecretStr
 from fedbus.bus.broker.leaf import DOMAIN, hub_config, site_config
 from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.errors import ServerStartError, StoreLockedError
+from fedbus.bus.errors import ServerStartError, StoreLockedError, cannot_listen
 from fedbus.bus.process.files import remove_half_written, try_lock, write_private
 from fedbus.bus.process.installation import install_command
-from fedbus.bus.process.listen_errors import cannot_listen
 from fedbus.bus.schemas.payload import OPERATOR
 
 READY_S = 20.0

@@ -14,7 +14,7 @@ from fedbus.bus.broker.error_codes import NO_JETSTREAM, reason
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError
-from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.process.logs import ThrottledLog
 from fedbus.bus.schemas.payload import SITE
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 

@@ -9,10 +9,9 @@ from datetime import datetime
 from typing import cast
 
 from fedbus.bus.interface import conflict
-from fedbus.bus.schemas.envelope import TYPE_PREFIX, Event, Stored
+from fedbus.bus.schemas.envelope import TYPE_PREFIX, Event, Stored, traceparent
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject
-from fedbus.bus.schemas.traces import traceparent
 
 
 @dataclass(slots=True)

@@ -26,7 +26,7 @@ from fedbus.bus.objects.bucket import Entry
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.envelope import parse_event
-from fedbus.bus.schemas.references import references
+from fedbus.bus.schemas.payload import references
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 from fedbus.bus.schemas.values import Ref
 

@@ -1,1 +1,1 @@
-"""Process-level helpers: log formats, atomic file writes, temporary folders and crash points for tests."""
+"""What every process needs: logs, safe writing of files, asyncio tasks, optional packages and crash points."""

@@ -1,4 +1,8 @@
-"""Atomic file writes, private files, file locks, and file digests."""
+"""Write files so that neither a crash nor a mistyped path destroys or leaves anything.
+
+A file is replaced atomically, and only if fedbus wrote it. Temporary files and folders of killed processes are deleted
+by the next process.
+"""
 
 from __future__ import annotations
 
@@ -6,35 +10,40 @@ import contextlib
 import errno
 import fcntl
 import hashlib
+import logging
 import os
 import re
+import shutil
+import tempfile
 import time
+import zlib
+from collections.abc import Iterator
 from pathlib import Path
+from typing import IO
 
-_BLOCK = 1 << 20
-"""Bytes that are hashed at a time."""
+from fedbus.bus.errors import FedbusError
+
 _BEGAN = time.time()
 """About when this process started, in seconds since the epoch."""
 _TEMPORARY = re.compile(r"\..+\.(\d{1,9})\.tmp")
 """The name of a temporary file, which contains the id of the process that writes it."""
 
 
-def write_atomically(path: Path, content: bytes, *, durable: bool = True) -> None:
-    """Write a file so that readers see either the old or the new content, never a part.
+@contextlib.contextmanager
+def replacing(path: Path, *, durable: bool = True, mode: int = 0o666) -> Iterator[IO[bytes]]:
+    """Open a temporary file that replaces ``path`` at the end of the block, if there was no error.
 
-    A pipe or a device, such as ``/dev/stdout``, is written to directly.
+    Readers see either the old or the new content, never a part.
 
     Args:
         durable: sync the file to disk first, so that this also holds after a power failure. Turn it off for files that
             are written often, because it is slow.
+        mode: permissions of the file from its creation on, before the umask applies.
     """
-    if path.exists() and not path.is_file():
-        path.write_bytes(content)
-        return
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")
+    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}.{os.getpid()}.tmp")
     try:
-        with temporary.open("wb") as stream:
-            stream.write(content)
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as stream:
+            yield stream
             if durable:
                 stream.flush()
                 os.fsync(stream.fileno())
@@ -43,22 +52,25 @@ def write_atomically(path: Path, content: bytes, *, durable: bool = True) -> Non
         temporary.unlink(missing_ok=True)
 
 
-def sha256_of(path: Path) -> str:
-    """Return the SHA-256 of a file in hex. The file is read in blocks, so it may be larger than memory."""
-    digest = hashlib.sha256()
-    with path.open("rb") as stream:
-        while block := stream.read(_BLOCK):
-            digest.update(block)
-    return digest.hexdigest()
+def write_atomically(path: Path, content: bytes, *, durable: bool = True) -> None:
+    """Write a file as ``replacing`` does. A pipe or a device, such as ``/dev/stdout``, is written to directly."""
+    if path.exists() and not path.is_file():
+        path.write_bytes(content)
+        return
+    with replacing(path, durable=durable) as stream:
+        stream.write(content)
 
 
 def write_private(path: Path, text: str) -> None:
     """Replace ``path`` with a file that only its owner can read, even while it is being written."""
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")
-    temporary.unlink(missing_ok=True)
-    with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-        file.write(text)
-    os.replace(temporary, path)
+    with replacing(path, durable=False, mode=0o600) as stream:
+        stream.write(text.encode())
+
+
+def sha256_of(path: Path) -> str:
+    """Return the SHA-256 of a file in hex. The file is read in blocks, so it may be larger than memory."""
+    with path.open("rb") as stream:
+        return hashlib.file_digest(stream, "sha256").hexdigest()
 
 
 def try_lock(handle: int, *, byte: int | None = None, required: bool = False) -> bool:
@@ -113,3 +125,94 @@ def _may_be_writing(pid: int, path: Path) -> bool:
     except PermissionError:
         return True
     return True
+
+
+HEAD_BYTES = 1 << 16
+"""Bytes at the beginning of a file that are read to recognise it."""
+NOTHING = r"(?!)"
+"""A regular expression that matches no content. With it, ``check_output`` accepts only missing and empty files."""
+_GZIP = b"\x1f\x8b"
+
+
+class OutputTakenError(FedbusError):
+    """A command would replace a file that fedbus did not write."""
+
+    code = "output_taken"
+
+
+def check_output(path: Path, ours: str) -> None:
+    """Check that a command may write ``path``, because the file is missing, empty or from fedbus.
+
+    Args:
+        ours: regular expression that matches the beginning of every file that fedbus writes there, unpacked if it is
+            compressed with gzip.
+
+    Raises:
+        OutputTakenError: the file has other content.
+    """
+    # A pipe or a device has no content to lose.
+    if not path.is_file():
+        return
+    with path.open("rb") as stream:
+        head = stream.read(HEAD_BYTES)
+    if head.startswith(_GZIP):
+        # A damaged file stays compressed, and is not recognised.
+        with contextlib.suppress(zlib.error):
+            head = zlib.decompressobj(wbits=zlib.MAX_WBITS | 16).decompress(head, HEAD_BYTES) or head
+    if head and re.match(ours.encode(), head, re.DOTALL) is None:
+        raise OutputTakenError(
+            f"{path} exists, and fedbus did not write it", hint="write to another place with -o, or move the file away"
+        )
+
+
+log = logging.getLogger(__name__)
+_PREFIX = "fedbus-tmp-"
+
+
+@contextlib.contextmanager
+def temporary_folder(purpose: str) -> Iterator[Path]:
+    """Create a temporary folder and delete it at the end of the block.
+
+    The process holds a lock on the folder. The kernel releases the lock when the process ends, however it ends, and the
+    next call of this function in any process deletes folders without a lock.
+    """
+    remove_left_behind()
+    while True:
+        folder = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{purpose}-"))
+        with contextlib.ExitStack() as stack:
+            # Before the folder is locked, another process may delete it as a leftover.
+            try:
+                is_locked = stack.enter_context(_locked(folder))
+            except FileNotFoundError:
+                continue
+            if is_locked and folder.exists():
+                stack.callback(shutil.rmtree, folder, ignore_errors=True)
+                yield folder
+                return
+
+
+def remove_left_behind() -> int:
+    """Delete this account's temporary folders whose process has ended, and return their number."""
+    removed = 0
+    for folder in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
+        with contextlib.suppress(OSError):
+            # A folder of another account is not opened, and a link is not followed.
+            if folder.lstat().st_uid != os.getuid():
+                continue
+            with _locked(folder, required=True) as has_ended:
+                if has_ended:
+                    shutil.rmtree(folder, ignore_errors=True)
+                    removed += 1
+    if removed:
+        log.info("removed %d temporary folders of processes that have ended", removed)
+    return removed
+
+
+@contextlib.contextmanager
+def _locked(folder: Path, *, required: bool = False) -> Iterator[bool]:
+    """Try to lock a folder for the block, and yield whether that worked. Raise OSError if it is missing or a link."""
+    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    try:
+        yield try_lock(handle, required=required)
+    finally:
+        os.close(handle)

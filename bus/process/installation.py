@@ -1,7 +1,8 @@
-"""Find out how this fedbus was installed, to tell the user which command installs an optional package beside it."""
+"""Import optional packages, and tell the user which command installs a missing one beside this fedbus."""
 
 from __future__ import annotations
 
+import importlib
 import json
 import re
 import shlex
@@ -9,8 +10,33 @@ import sys
 from importlib.machinery import PathFinder
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
 from pathlib import Path
+from types import ModuleType
 from urllib.parse import urlsplit
 from urllib.request import url2pathname
+
+from fedbus.bus.errors import FedbusError
+
+
+class PackageMissingError(FedbusError):
+    """An optional package is not installed."""
+
+    code = "package_missing"
+
+
+def package(name: str, source: str) -> ModuleType:
+    """Import an optional module.
+
+    Args:
+        name: the module.
+        source: what to install if the module is missing: a package, or an extra such as ``fedbus[otel]``.
+
+    Raises:
+        PackageMissingError: it is not installed. The hint is the command that installs ``source``.
+    """
+    try:
+        return importlib.import_module(name)
+    except ModuleNotFoundError as error:
+        raise PackageMissingError(f"this needs the package {error.name}", hint=install_command(source)) from None
 
 
 def install_command(requirement: str) -> str:

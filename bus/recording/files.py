@@ -15,14 +15,26 @@ from pydantic_core import from_json
 
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.interface import CaughtUp, EventBus
-from fedbus.bus.process.outputs import check_output
-from fedbus.bus.recording.formats import FORMAT, upgrade_event
-from fedbus.bus.recording.header import Header, Include, NoHeaderError, parse_header
-from fedbus.bus.recording.lines import malformed, numbered_lines
-from fedbus.bus.recording.writer import lines_before_objects, object_line, writing
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.process.files import check_output
+from fedbus.bus.recording.lines import (
+    FORMAT,
+    Header,
+    Include,
+    NoHeaderError,
+    lines_before_objects,
+    malformed,
+    numbered_lines,
+    object_line,
+    parse_header,
+    upgrade_event,
+    writing,
+)
 from fedbus.bus.schemas.envelope import Stored, event_of
+from fedbus.bus.schemas.payload import Reference, references
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.references import Reference, references
 from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.bus.schemas.values import Ref
 
@@ -251,3 +263,11 @@ def _reason(error: Exception) -> str:
     if isinstance(error, ValidationError):
         return describe_error(error)
     return str(error) or type(error).__name__
+
+
+def bus_of(recording: Recording) -> MemoryBus:
+    """Return a bus with the events and objects of a recording."""
+    log = EventLog(lambda: recording.events[-1].time)
+    for stored in recording.events:
+        log.restore(stored)
+    return MemoryBus(log, MemoryObjects(recording.objects))

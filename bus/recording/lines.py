@@ -1,18 +1,121 @@
-"""Read the lines of a recording with size limits, so that a small compressed file cannot fill the memory."""
+"""Write and read the lines of a recording: its header, then the events, then the objects.
+
+Reading has size limits, so that a small compressed file cannot fill the memory.
+
+Events of older formats are upgraded one format at a time. If a change makes old events unreadable,
+increase ``FORMAT`` and add the conversion from the previous format to ``Payload.UPGRADES`` of the event.
+"""
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import gzip
+import json
 import re
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import IO, cast
+from typing import IO, Any, Literal, cast
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.process.files import replacing
+from fedbus.bus.schemas.envelope import TYPE_PREFIX, Stored
+from fedbus.bus.schemas.payload import payload_of
+from fedbus.bus.schemas.subjects import event_subject
+from fedbus.bus.schemas.values import Name, Ref, RefWithin
+
+FORMAT = 2
+"""The format that this version writes."""
+OLDEST = 1
+"""The oldest format that this version reads."""
+RawEvent = dict[str, Any]
+
+
+def upgrade_event(event: RawEvent, written_in: int) -> RawEvent:
+    """Return an event from a recording in format ``written_in`` as this version would write it.
+
+    Raises:
+        ValueError: the format is too old, or this event cannot be converted.
+        MalformedEventError: the event type is unknown.
+    """
+    if written_in < OLDEST:
+        raise ValueError(f"format {written_in} is older than this version of fedbus can read")
+    type_, data = event.get("type"), event.get("data")
+    if not isinstance(type_, str) or not isinstance(data, dict):
+        return event
+    steps = payload_of(type_.removeprefix(TYPE_PREFIX)).UPGRADES
+    for step in range(written_in, FORMAT):
+        data = steps[step](data) if step in steps else data
+    return event | {"data": data}
+
+
+Include = Literal["view", "summary", "replay", "all"]
+"""Which objects a recording contains.
+
+- ``replay``: all except bulk data such as examples. This is enough to combine the updates into the same models again.
+- ``all``: all objects.
+- ``summary``: objects that the caller selects, without updates, for a recording that does not grow with their size.
+- ``view``: objects that the caller selects, for a recording that is only displayed. ``record`` does not write such
+  recordings. Use ``lines_before_objects`` and ``object_line``."""
+
+
+class NoHeaderError(ValueError):
+    """The file does not begin with the header of a recording."""
+
+
+class Header(BaseModel):
+    """The first line of a recording.
+
+    Earlier versions refuse an unknown value of ``include``, and ignore unknown fields. So a summary is recorded as
+    ``view`` with an additional field, and they can display it.
+    """
+
+    model_config = ConfigDict(populate_by_name=True)
+
+    version: int = Field(alias="fedbus-recording")
+    run: Name
+    include: Literal["view", "replay", "all"]
+    summary: bool = Field(default=False, exclude_if=lambda summary: not summary)
+    events: int = Field(ge=0)
+    objects: int = Field(ge=0)
+
+    @property
+    def contents(self) -> Include:
+        """Which objects the recording contains."""
+        return "summary" if self.summary else self.include
+
+
+def header_line(run: str, include: Include, events: int, objects: int) -> bytes:
+    """Return the first line of a recording with so many events and objects."""
+    is_summary = include == "summary"
+    header = Header(
+        version=FORMAT,
+        run=run,
+        include="view" if include == "summary" else include,
+        summary=is_summary,
+        events=events,
+        objects=objects,
+    )
+    return header.model_dump_json(by_alias=True).encode() + b"\n"
+
+
+def parse_header(fields: Any) -> Header:
+    """Return the header in a parsed first line.
+
+    Raises:
+        NoHeaderError: it is not a header.
+        ValueError: this version cannot read the format, or a field is invalid.
+    """
+    version = fields.get("fedbus-recording") if isinstance(fields, dict) else None
+    if isinstance(version, int) and version > FORMAT:
+        raise ValueError(f"it has format {version}, this version of fedbus reads up to {FORMAT}: install a newer one")
+    if isinstance(version, bool) or not isinstance(version, int) or version < 1:
+        raise NoHeaderError
+    return Header.model_validate(fields)
+
 
 PLAIN_LINE = 1 << 20
 """Bytes of the largest line without an object. An event is smaller, even with all characters escaped."""
@@ -78,3 +181,33 @@ def _read_object_line(file: IO[bytes], begun: bytes) -> bytes:
 def malformed(path: Path, line: int, cause: str) -> MalformedRecordingError:
     """Return the error for a line of a recording."""
     return MalformedRecordingError(f"{path.name}, line {line}: {cause}", hint="record the run again")
+
+
+def lines_before_objects(run: str, include: Include, events: Sequence[Stored], objects: int) -> Iterator[bytes]:
+    """Yield the lines of a recording's header and events. The caller must add ``objects`` more with ``object_line``."""
+    yield header_line(run, include, len(events), objects)
+    for stored in events:
+        yield b'{"sequence":%d,"time":"%s","subject":"%s","event":%s}\n' % (
+            stored.sequence,
+            stored.time.isoformat().encode(),
+            event_subject(stored.event.data).encode(),
+            stored.event.to_json(),
+        )
+
+
+def object_line(ref: Ref, data: bytes) -> bytes:
+    """Return the line of one object."""
+    ref = ref.alone if isinstance(ref, RefWithin) else ref
+    line = {"ref": ref.model_dump(), "base64": base64.b64encode(data).decode()}
+    return json.dumps(line, separators=(",", ":")).encode() + b"\n"
+
+
+@contextlib.contextmanager
+def writing(path: Path) -> Iterator[IO[bytes]]:
+    """Open a file that appears complete or not at all. Compression has no timestamp, so the bytes are repeatable."""
+    with replacing(path) as raw:
+        if path.suffix != ".gz":
+            yield raw
+            return
+        with gzip.GzipFile("", "wb", 6, raw, mtime=0) as file:
+            yield cast(IO[bytes], file)

@@ -1,7 +1,13 @@
-"""The CloudEvents 1.0 envelope of durable events, as structured JSON."""
+"""The CloudEvents 1.0 envelope of durable events, as structured JSON.
+
+Its ``traceparent`` follows W3C Trace Context. An event is written once on its subject, so the subject identifies its
+span. Every process that exports spans of an event gets the same ids, at any time.
+"""
 
 from __future__ import annotations
 
+import functools
+import hashlib
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Literal
@@ -14,7 +20,23 @@ from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.schemas.payload import Payload, payload_of
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject
-from fedbus.bus.schemas.traces import traceparent
+
+
+@functools.lru_cache
+def trace_id(trace: str) -> str:
+    """Return the trace id, 32 hexadecimal digits, for the name that all events of a trace share."""
+    return hashlib.sha256(trace.encode()).hexdigest()[:32]
+
+
+def span_id(subject: str) -> str:
+    """Return the span id, 16 hexadecimal digits, of the event on this subject."""
+    return hashlib.sha256(subject.encode()).hexdigest()[:16]
+
+
+def traceparent(data: Payload) -> str:
+    """Return the ``traceparent`` of an event."""
+    return f"00-{trace_id(data.trace)}-{span_id(event_subject(data))}-01"
+
 
 CONTENT_TYPE = "application/cloudevents+json"
 TYPE_PREFIX = "fedbus."

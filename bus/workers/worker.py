@@ -7,7 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.failures import raise_first
+from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
 from fedbus.bus.workers.retries import retries_of

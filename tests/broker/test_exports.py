@@ -13,9 +13,7 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.packages import PackageMissingError
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.analysis.tables import RoundRow, as_csv, round_rows, table_of
 from fedbus.agents.tools.exports import run_follower
 from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, ExportUnknownError, exporter, settings
@@ -24,7 +22,8 @@ from fedbus.agents.tools.exports.otel import CollectorError
 from fedbus.agents.tools.exports.run_follower import export_run, export_runs
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.installation import install_command
+from fedbus.bus.process.installation import PackageMissingError, install_command
+from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.payload import Payload
 from tests.collector import collecting, tree

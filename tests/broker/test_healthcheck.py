@@ -9,10 +9,10 @@ from functools import partial
 
 from fedbus.agents.runtime.health import has_heartbeat
 from fedbus.agents.runtime.process import run_agent
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from tests.conftest import wait_for
 
 

@@ -29,8 +29,7 @@ from fedbus.agents.tools.cli.model import app
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
-from fedbus.bus.recording.files import load_recording
-from fedbus.bus.recording.opened import bus_of
+from fedbus.bus.recording.files import bus_of, load_recording
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
 from tests.builders import config

@@ -21,11 +21,11 @@ from fedbus.agents.runtime.run_control.run_commands import (
     check_free,
 )
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli import stall_diagnosis
 from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.stream.dead_letters import DeadLetter
 from tests.builders import ANY_REF, BASE_REF, config, planned, run_started

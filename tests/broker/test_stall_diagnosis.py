@@ -14,10 +14,10 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.location import site_ref
 from fedbus.agents.runtime.process import own_id
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli import stall_diagnosis as module
 from fedbus.agents.tools.cli.stall_diagnosis import AGENTS, QUIET_S, StallDiagnosis, stall_diagnosis
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import config, labelled, planned, run_started

@@ -23,15 +23,15 @@ from prometheus_client.parser import text_string_to_metric_families
 from fedbus.agents.aggregator import service as aggregator
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted
 from fedbus.agents.dispatcher import service as dispatcher
+from fedbus.agents.runtime.metric_values import RoundStatus, collect_sources, round_metrics
 from fedbus.agents.runtime.metrics import BROKER_S
 from fedbus.agents.runtime.process import Body, run_agent
-from fedbus.agents.runtime.round_metrics import RoundStatus, collect_sources, round_metrics
-from fedbus.agents.runtime.tasks import background, until
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, PortTakenError
+from fedbus.bus.process.tasks import background, until
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.workers.worker import work

@@ -8,7 +8,7 @@ from typing import Any
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RoundStarted, RunFinished, UpdateRejected
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.bus.recording.writer import lines_before_objects, object_line
+from fedbus.bus.recording.lines import lines_before_objects, object_line
 from fedbus.bus.schemas.values import Ref
 from tests.builders import ANY_REF, RUN, Stream, assigned, config, labelled, planned, run_started, submitted
 from tests.unit.agents.tools.analysis.report.runs import evaluated, model_of

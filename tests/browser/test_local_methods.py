@@ -20,8 +20,8 @@ from fedbus.agents.client.trainer import EngineTrainer, Finished, Progress
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
+from fedbus.bus.process.tasks import background
 from fedbus.data.dataset import load_dataset
 from tests.browser.conftest import WAIT_MS
 from tests.browser.recorded import ARTIFACTS, recorded_examples, run_natively

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.runtime.connect import connect_with_retry
 from fedbus.agents.runtime.connection import BrokerDiscovery, read_connection, shared_connection
+from fedbus.agents.runtime.process import connect_with_retry
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from tests.commands.conftest import Shell

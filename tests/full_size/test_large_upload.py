@@ -15,8 +15,8 @@ import pytest
 from fedbus.agents.aggregator.service import Aggregator
 from fedbus.agents.core.client_protocol.messages import UploadAccepted, UploadCommit
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from tests.broker.gateway.conftest import METRICS, nats, serving, talking
 from tests.conftest import bus, wait_for
 

@@ -45,7 +45,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.bus.recording.formats import FORMAT
+from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen

@@ -33,8 +33,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import best_json
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.references import references
+from fedbus.bus.schemas.payload import Payload, references
 from fedbus.bus.schemas.values import Ref
 
 MAX_REJECTIONS = 3

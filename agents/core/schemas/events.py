@@ -19,10 +19,12 @@ from fedbus.agents.core.schemas.results import LARGEST_LOSS, Count, Halves, Loss
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, ManifestFiles, RunConfig, TaskSpec
 from fedbus.agents.core.schemas.run_dataset import PartitionName, RunDataset
 from fedbus.bus.schemas.payload import (
+    BULK,
     EVERY_ROLE,
     GATEWAY,
     OPERATOR,
     SITE,
+    Document,
     Live,
     Payload,
     Token,
@@ -30,7 +32,6 @@ from fedbus.bus.schemas.payload import (
     new_role,
     roles,
 )
-from fedbus.bus.schemas.references import BULK, Document
 from fedbus.bus.schemas.values import (
     MAX_IMAGES_PER_USER,
     MAX_SIMULATED_USERS,

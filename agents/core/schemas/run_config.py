@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal, NamedTuple
 from pydantic import BaseModel, BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackSpec
-from fedbus.bus.schemas.references import BULK, Document
+from fedbus.bus.schemas.payload import BULK, Document
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Ref, RoundNumber
 
 MAX_STALENESS = 10

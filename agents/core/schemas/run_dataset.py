@@ -13,7 +13,7 @@ from typing import Annotated
 
 from pydantic import Field, StringConstraints, field_validator
 
-from fedbus.bus.schemas.references import BULK
+from fedbus.bus.schemas.payload import BULK
 from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin
 from fedbus.data.standardisation import Scaling
 from fedbus.data.tables.schema import TableSchema

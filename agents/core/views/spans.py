@@ -17,9 +17,9 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.steps import StepName, round_steps, task_steps
+from fedbus.bus.schemas.envelope import span_id, trace_id
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
-from fedbus.bus.schemas.traces import span_id, trace_id
 
 EVENTS: Mapping[StepName, type[Payload]] = {
     "planned": RoundPlanned,

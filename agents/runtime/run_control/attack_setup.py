@@ -12,8 +12,8 @@ from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, select_
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.runtime.tasks import gather_or_cancel
 from fedbus.bus.interface import EventBus
+from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples, encode_examples
 

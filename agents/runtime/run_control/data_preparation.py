@@ -13,7 +13,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.image_format import is_larger, oblong_format, photo_format
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
 from fedbus.artifacts.model_input import form_of, model_input
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.data.archives import is_archive, unpack
 from fedbus.data.class_names import unknown_classes
 from fedbus.data.dataset import HELD_OUT, USERS, DatasetManifest, remove_dataset

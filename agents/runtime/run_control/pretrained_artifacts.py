@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from fedbus.agents.runtime.caches import cache_folder
+from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, STEP_HALF
 from fedbus.artifacts.model_input import assumed_pixels
 from fedbus.artifacts.suggested_build import missing_package

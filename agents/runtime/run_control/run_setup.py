@@ -28,11 +28,11 @@ from fedbus.agents.runtime.run_control.data_checks import (
     check_labelled,
     check_schema,
 )
-from fedbus.agents.runtime.tasks import gather_or_cancel
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.objects.store import SHORT
+from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_USERS, Ref
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, load_dataset

@@ -22,7 +22,7 @@ from fedbus.artifacts.exported.inference import InferenceModel
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.outputs import NOTHING, check_output
+from fedbus.bus.process.files import NOTHING, check_output
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.user_dataset import BROKEN_TENSORS
 

@@ -38,9 +38,7 @@ from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.artifacts.weights import Weights, read_weights, whole_model
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.process.files import sha256_of, write_atomically
-from fedbus.bus.process.folders import temporary_folder
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.files import check_output, sha256_of, temporary_folder, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.standardisation import Scaling

@@ -16,7 +16,7 @@ from fedbus.agents.tools.analysis.replay import HeldOut, find_object
 from fedbus.agents.tools.analysis.replay.outcome import Objects
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.problems import describe_error
 

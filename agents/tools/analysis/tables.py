@@ -15,10 +15,9 @@ from fedbus.agents.core.views.metric import ACCURACY, metric_of
 from fedbus.agents.core.views.round import TaskView
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
-from fedbus.agents.runtime.packages import PackageMissingError, package
 from fedbus.agents.tools.analysis.report import build_report
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.installation import install_command
+from fedbus.bus.process.installation import PackageMissingError, install_command, package
 
 TableName = Literal["rounds", "users", "clients", "user_results"]
 TABLES: tuple[TableName, ...] = ("rounds", "users", "clients")

@@ -24,8 +24,7 @@ from fedbus.agents.tools.analysis.event_log_checks import (
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.recording.files import Recording
-from fedbus.bus.recording.opened import bus_of
+from fedbus.bus.recording.files import Recording, bus_of
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import EVENTS

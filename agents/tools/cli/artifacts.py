@@ -14,7 +14,7 @@ import typer
 from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.runtime.caches import cache_folder
+from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.tools.cli.aliases import AliasCommand
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.progress_bar import stages

@@ -33,7 +33,7 @@ from fedbus.agents.runtime.connection import (
     use_running_fedbus,
 )
 from fedbus.agents.runtime.engines import choose
-from fedbus.agents.runtime.proxies import uses_proxy
+from fedbus.agents.runtime.machine import uses_proxy
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.settings import variable
 from fedbus.agents.tools.cli.console import console, errors
@@ -43,9 +43,8 @@ from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix
 from fedbus.agents.tools.system.local_system import client_commands
 from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.client import Bus
-from fedbus.bus.process.folders import temporary_folder
-from fedbus.bus.process.logs import configure
-from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.logs import ThrottledLog, configure
 from fedbus.bus.schemas.tokens import COMMAND_NOTE, new_token
 
 ConnectedClient = dict[str, str | float | None]

@@ -25,7 +25,7 @@ from fedbus.agents.tools.experiments.scores import (
     common_metric,
 )
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.data.files import some_of
 
 

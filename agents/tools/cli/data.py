@@ -14,8 +14,7 @@ from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import SHOWN, print_line
 from fedbus.agents.tools.cli.options import EXAMPLES, SEED
 from fedbus.agents.tools.cli.progress_bar import progress_bar
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data import json_files
 from fedbus.data.class_counts import counts_table, draw_counts
 from fedbus.data.dataset import load_dataset

@@ -15,12 +15,11 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import shared_connection
-from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.runtime.run_control.run_file import demo_strategy
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.analysis.model_export import (
     INFERENCE,
     ExportFormat,
@@ -51,6 +50,7 @@ from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import configure
+from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.errors import PreparationError

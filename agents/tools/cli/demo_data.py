@@ -97,7 +97,7 @@ def label_held_out(users: Path, labelling: LabellingSpec) -> float:
         typer.Exit: the operator interrupted it.
     """
     # Imported here, because the client of the API takes seconds to import.
-    from fedbus.agents.labeller.label_dataset import label_dataset, why_unlabelled
+    from fedbus.agents.labeller.label_images import label_dataset, why_unlabelled
 
     folder, settings = users.parent / HELD_OUT, LabellerSettings()
     total = len(load_dataset(folder, verify=False))

@@ -9,8 +9,8 @@ import numpy as np
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.views.pace import about
-from fedbus.agents.runtime.cores import available_cores
 from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.run_setup import ReadSources, RunSources
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.artifacts.manifest import artifact_paths

@@ -21,8 +21,7 @@ from fedbus.agents.tools.exports.run_follower import export_run, export_runs
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import NoStreamsError
-from fedbus.bus.process.logs import configure
-from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.process.logs import ThrottledLog, configure
 from fedbus.bus.schemas.subjects import valid_token
 
 STREAMS_PAUSE_S = 2.0

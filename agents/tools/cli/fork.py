@@ -36,7 +36,7 @@ from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_so
 from fedbus.agents.tools.simulation.simulate import SimulationOptions
 from fedbus.bus.client import Bus
 from fedbus.bus.memory.bus import MemoryBus
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.schemas.subjects import valid_token
 
 

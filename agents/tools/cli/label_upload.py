@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.gateway.data_messages import PREPARED, SUMMARY_FILE, UNLABELLED, Report, Request
 from fedbus.agents.gateway.data_worker import problem_of, serve
 from fedbus.agents.gateway.photo_choices import LABELLER_OPTION, asking_again
-from fedbus.agents.labeller.label_dataset import label_dataset
+from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_summary import DataSummary
 from fedbus.bus.errors import FedbusError

@@ -12,12 +12,12 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.labels.errors import LabelsFileError
+from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledError
 from fedbus.agents.core.labels.label_file import LabelFile, answers_about, match_answers
 from fedbus.agents.core.labels.matching import DEFAULT_THRESHOLD
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
-from fedbus.agents.labeller.errors import NothingLabelledError
+from fedbus.agents.labeller.costs import read_models, shutdown_notice, written
 from fedbus.agents.labeller.label_file import (
     check_label_output,
     kept_aside,
@@ -26,7 +26,6 @@ from fedbus.agents.labeller.label_file import (
     read_label_file,
     write_label_file,
 )
-from fedbus.agents.labeller.models import read_models, shutdown_notice, written
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.run_file import with_absolute_model
 from fedbus.agents.tools.cli.console import console

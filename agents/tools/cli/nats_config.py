@@ -13,8 +13,7 @@ from fedbus.agents.tools.cli.console import console
 from fedbus.bus.broker.cluster import common_config
 from fedbus.bus.broker.permissions import account, authorization, new_passwords
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import write_private
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.files import check_output, write_private
 from fedbus.bus.schemas.subjects import valid_token
 
 CONFIG, ACCOUNT_CONFIG = "authorization.conf", "account.conf"

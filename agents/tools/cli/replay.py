@@ -23,7 +23,7 @@ from fedbus.agents.tools.cli.run_source import NO_UPDATES, recording_path
 from fedbus.agents.tools.cli.what_if import EACH, print_what_if
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.recording.files import Recording, load_recording
-from fedbus.bus.recording.formats import FORMAT
+from fedbus.bus.recording.lines import FORMAT
 
 SHOWN_DIFFERENCES = 50
 

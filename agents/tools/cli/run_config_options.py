@@ -25,7 +25,7 @@ from fedbus.agents.core.schemas.run_config import (
     TrainingSpec,
 )
 from fedbus.agents.core.strategies.registry import create_strategy
-from fedbus.agents.labeller.models import shutdown_notice
+from fedbus.agents.labeller.costs import shutdown_notice
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.bundled_files import is_sample
 from fedbus.agents.runtime.location import read_site

@@ -16,8 +16,7 @@ from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.recording.files import is_recording_name, load_recording
-from fedbus.bus.recording.opened import bus_of
+from fedbus.bus.recording.files import bus_of, is_recording_name, load_recording
 
 RunOrRecording = Annotated[
     str, typer.Argument(metavar="RUN", help="Name of the run, path of a recording, or folder with one.")

@@ -16,7 +16,6 @@ from fedbus.agents.labeller.cache import adopt_store
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import DEFAULT_STORE, InstanceInfo, misleading_variables, shared_connection
 from fedbus.agents.runtime.settings import MetricsSettings, variable
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.local_instance import Store
 from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
@@ -30,6 +29,7 @@ from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.broker.cluster import embedded_cluster, places
 from fedbus.bus.broker.settings import REPLICAS
 from fedbus.bus.process.logs import configure, without_login
+from fedbus.bus.process.tasks import background
 
 MAX_AGGREGATORS = 16
 """Maximum number of aggregators. It also limits --metrics-port, because each agent has a port of its own."""

@@ -14,7 +14,7 @@ import typer
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.metric import metric_in
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
-from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.data_models import read_run_with_model
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
@@ -38,7 +38,7 @@ from fedbus.agents.tools.simulation.fleet_spec import FLEETS
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.recording.files import check_recording_name, check_recording_output
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token

@@ -17,7 +17,6 @@ from fedbus.agents.runtime.connection import DEFAULT_STORE, dashboard_url, share
 from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.settings import SiteSettings, variable
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.aliases import AliasCommand
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
@@ -29,6 +28,7 @@ from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import System
 from fedbus.agents.tools.system.site import running_site
 from fedbus.bus.process.logs import configure
+from fedbus.bus.process.tasks import background
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import partition
 

@@ -16,11 +16,11 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import CLIENTS, OUTDATED, delays_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, site_of
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.console import print_notice
 from fedbus.agents.tools.cli.local_instance import AGENTS
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import GATEWAY, SITE
 from fedbus.bus.schemas.subjects import events_of

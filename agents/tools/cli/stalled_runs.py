@@ -10,11 +10,11 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas.events import Heartbeat, Progress, RunFinished, RunStarted
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S, REPORT_S, StallDiagnosis, awaited
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.bus.stream.live_reader import LiveReader

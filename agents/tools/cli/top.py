@@ -20,7 +20,6 @@ from fedbus.agents.core.views.status import BEFORE_TRAINING
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.process import HEARTBEAT_S
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.clients import AdminToken, Gateway, administrators_token, ask_for_clients, find_gateway
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.live_render import keep_drawing
@@ -32,6 +31,7 @@ from fedbus.agents.tools.cli.top_view import BusPicture, BusView, bus_json
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 

@@ -17,8 +17,7 @@ from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.files import check_output, write_atomically
 
 
 def users(
@@ -55,7 +54,7 @@ def users(
 
 async def _measure(run: str, alone: bool, workers: int | None) -> UserResults:
     # Imported here, because the engines load slowly, and fedbus --help imports this module.
-    from fedbus.agents.runtime.cores import available_cores
+    from fedbus.agents.runtime.machine import available_cores
     from fedbus.agents.tools.analysis.users.measure import measure_users, results_from_events
 
     async with opened_run(run, command="users") as source:

@@ -12,11 +12,11 @@ import typer
 from fedbus.agents.core.schemas.events import Progress, RunFinished
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.run_display import RunDisplay, run_display
 from fedbus.agents.tools.cli.stall_diagnosis import stall_diagnosis
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus, CaughtUp
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 

@@ -16,8 +16,7 @@ from fedbus.agents.tools.analysis.tables import as_csv
 from fedbus.agents.tools.analysis.what_if import Influence, OtherRound, WhatIf
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.recording.files import Recording
 
 EACH = "each"

@@ -20,7 +20,7 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.data_models import with_setting_names
 from fedbus.agents.tools.analysis.report.table import duration
 from fedbus.agents.tools.analysis.summary_recording import record_run

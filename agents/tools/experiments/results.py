@@ -28,8 +28,7 @@ from fedbus.agents.tools.experiments.scores import (
     spread_of,
 )
 from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import HEAD_BYTES, check_output
+from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
 
 
 @dataclass(frozen=True)

@@ -27,9 +27,7 @@ from fedbus.agents.tools.analysis.users.measure import measure_users
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, complete
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.process.files import write_atomically
-from fedbus.bus.recording.formats import upgrade_event
-from fedbus.bus.recording.header import parse_header
-from fedbus.bus.recording.lines import malformed, numbered_lines
+from fedbus.bus.recording.lines import malformed, numbered_lines, parse_header, upgrade_event
 from fedbus.bus.schemas.envelope import event_of
 
 _READ = tuple(f'"fedbus.{event.TYPE}"'.encode() for event in (RunStarted, ModelEvaluated, RunFinished))

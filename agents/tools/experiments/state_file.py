@@ -19,8 +19,7 @@ from fedbus.agents.tools.experiments.scores import (
     common_metric,
 )
 from fedbus.agents.tools.experiments.sweep_file import Sweep
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
 

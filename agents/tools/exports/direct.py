@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from urllib.parse import urlsplit
 
-from fedbus.agents.runtime.proxies import is_this_machine
+from fedbus.agents.runtime.machine import is_this_machine
 
 
 def connect_directly(url: str) -> None:

@@ -11,12 +11,12 @@ from typing import Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.spans import Span, spans_of
-from fedbus.agents.runtime.packages import package
 from fedbus.agents.tools.analysis.tables import RoundRow
 from fedbus.agents.tools.exports.direct import connect_directly
 from fedbus.agents.tools.system.settings import TraceSettings
 from fedbus.agents.tools.system.tracing import EXTRA, SENDER
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import package
 from fedbus.bus.process.logs import without_login
 
 BATCH_SIZE = 512

@@ -5,9 +5,9 @@ from __future__ import annotations
 import io
 from pathlib import Path
 
-from fedbus.agents.runtime.packages import package
 from fedbus.agents.tools.analysis.tables import ResultTable, as_polars
 from fedbus.agents.tools.exports.files import TableFiles
+from fedbus.bus.process.installation import package
 
 EXTRA = "fedbus[parquet]"
 

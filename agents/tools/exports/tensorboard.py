@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.packages import package
 from fedbus.agents.tools.analysis.tables import RoundRow
 from fedbus.agents.tools.exports.exporter import round_metrics, settings, time_of
+from fedbus.bus.process.installation import package
 
 EXTRA = "fedbus[tensorboard]"
 CONFIG_TAG = "config"

@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.packages import package
 from fedbus.agents.tools.analysis.tables import RoundRow
 from fedbus.agents.tools.exports.exporter import round_metrics, settings
 from fedbus.agents.tools.exports.failures import ExportOccupiedError, causes_of, errors_of
 from fedbus.agents.tools.exports.wandb_files import EXTRA, earlier_folders, mark
+from fedbus.bus.process.installation import package
 
 PROJECT = "fedbus"
 STARTED = "fedbus.started"

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from fedbus.agents.runtime.packages import package
+from fedbus.bus.process.installation import package
 
 EXTRA = "fedbus[wandb]"
 BLOCK, FILE_HEADER, FRAGMENT_HEADER = 32 * 1024, 7, 7

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.cores import available_cores
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_file import AnySources
 from fedbus.agents.runtime.run_control.run_setup import RunSources

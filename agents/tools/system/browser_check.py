@@ -13,7 +13,7 @@ from pathlib import Path
 
 from fedbus.agents.tools.system.browser_home import browser_environment
 from fedbus.agents.tools.system.processes import last_line
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 
 START_S = 30.0
 """Seconds in which a browser must load an empty page. It takes one to three, and much longer on a busy machine."""

@@ -8,7 +8,7 @@ import functools
 import os
 from pathlib import Path
 
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 
 _SOCKET = "org.chromium.Chromium.XXXXXX/SingletonSocket"
 """Path below ``TMPDIR`` of Chromium's socket. The socket's folder remains when Chromium is stopped."""

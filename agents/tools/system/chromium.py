@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import urlencode, urlsplit
 
 from fedbus.agents.runtime.bundled_files import PAGE
-from fedbus.agents.runtime.proxies import is_this_machine
+from fedbus.agents.runtime.machine import is_this_machine
 from fedbus.agents.tools.system.browser_check import NO_SANDBOX, start_problem
 from fedbus.agents.tools.system.browser_home import browser_environment
 from fedbus.agents.tools.system.client_mix import ClientMix

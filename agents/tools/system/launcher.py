@@ -15,9 +15,9 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.system.fork_server import LaunchRequest
 from fedbus.bus.broker.server import die_with_parent
+from fedbus.bus.process.tasks import background
 
 OWN = (sys.executable, "-P", "-m")
 """How the commands of fedbus's own programs begin. The name of the module follows."""

@@ -17,7 +17,6 @@ from urllib.parse import urlsplit
 
 from fedbus.agents.runtime.connection import GATEWAY_FILE, InstanceInfo
 from fedbus.agents.runtime.settings import MetricsSettings, check_environment
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import MOST_TABS, browser_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
@@ -31,6 +30,7 @@ from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, Member, check_port_free, embedded_server
 from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import SITE
 
 GATEWAY_READY_S = 60.0

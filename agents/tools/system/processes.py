@@ -14,11 +14,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from textwrap import shorten
 
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.system.launcher import Child, Launcher
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.failures import raise_first
+from fedbus.bus.process.tasks import background, raise_first
 
 log = logging.getLogger(__name__)
 NO_OUTPUT = "it printed nothing"

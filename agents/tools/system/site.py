@@ -16,14 +16,14 @@ from urllib.parse import urlsplit
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.location import read_site
 from fedbus.agents.runtime.settings import SiteSettings, check_environment, variable
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.system.local_system import System, gateway_environment, keep_broker
 from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.broker.leaf import hub_urls
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
-from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.process.logs import ThrottledLog
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import SITE
 
 AGENTS = ("labeller", "gateway")

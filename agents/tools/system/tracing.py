@@ -6,9 +6,9 @@ import sys
 from pathlib import Path
 
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.runtime.packages import package
 from fedbus.agents.tools.system.processes import Command
 from fedbus.agents.tools.system.settings import TraceSettings
+from fedbus.bus.process.installation import package
 from fedbus.bus.schemas.payload import OPERATOR
 
 EXTRA, SENDER = "fedbus[otel]", "opentelemetry.exporter.otlp.proto.http.trace_exporter"

@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, MalformedRecordingError, ObjectMissingError
 from fedbus.bus.recording.files import load_recording, record
-from fedbus.bus.recording.formats import FORMAT
+from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.values import Ref, RefWithin
 from tests.broker.bus.conftest import failed
 from tests.builders import ref_of, submitted

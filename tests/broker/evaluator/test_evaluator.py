@@ -12,8 +12,8 @@ from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.evaluator.service import serve
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref

@@ -22,7 +22,7 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadOffset,
     encode_chunk,
 )
-from fedbus.agents.runtime.tasks import background
+from fedbus.bus.process.tasks import background
 from tests.broker.gateway.conftest import Talk
 
 Kind = Literal["ping", "drip", "refuse", "drop"]

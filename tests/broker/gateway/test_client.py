@@ -19,9 +19,9 @@ from fedbus.agents.client.trainer import Progress as OnProgress
 from fedbus.agents.core.client_protocol import gateway_core
 from fedbus.agents.core.client_protocol.messages import ClientMessage, ProtocolError
 from fedbus.agents.core.schemas.events import Progress, RunFinished, TaskAssigned, UpdateSubmitted
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.process.tasks import background
 from tests.broker.gateway.conftest import METRICS, Gateway, serving, update
 from tests.builders import ANY_REF
 from tests.conftest import wait_for

@@ -19,10 +19,10 @@ from fedbus.agents.gateway.access import LOOKUPS_PER_S
 from fedbus.agents.gateway.service import TlsFilesError, running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.clients import ask_for_clients
 from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import Role, TokenRecord, new_token
 from tests.broker.gateway.conftest import JOIN, granted, id_of, reading, refused, serving, talking
 from tests.broker.gateway.test_client import ScriptedTrainer, submitted

@@ -13,8 +13,8 @@ from fedbus.agents.client.address import Address
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.runtime.tasks import background
 from fedbus.agents.tools.cli.clients import address_of, ask_for_clients, reach
+from fedbus.bus.process.tasks import background
 from tests.broker.gateway.conftest import Gateway, granted
 from tests.conftest import wait_for
 from tests.unit.agents.client.test_verdicts import ImmediateTrainer

@@ -23,8 +23,8 @@ from fedbus.agents.runtime import process
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, start_run, start_run_again
 from fedbus.agents.runtime.run_control.site_setup import make_site
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.bus.schemas.values import Ref

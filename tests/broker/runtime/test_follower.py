@@ -13,9 +13,9 @@ import pytest_asyncio
 from fedbus.agents.core.schemas.events import Payload, RoundFailed, RoundStarted
 from fedbus.agents.runtime.event_loop import Follower
 from fedbus.agents.runtime.start_position import StartPosition
-from fedbus.agents.runtime.tasks import background
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from tests.conftest import wait_for

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 import fedbus
-from fedbus.agents.runtime.packages import PackageMissingError
 from fedbus.agents.tools.analysis.tables import TableUnknownError
+from fedbus.bus.process.installation import PackageMissingError
 from fedbus.events import ModelEvaluated
 from tests.conftest import SMALL_RUN
 

@@ -14,8 +14,8 @@ from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.tools.analysis.report.model import Report
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.process.outputs import check_output
-from fedbus.bus.recording.writer import lines_before_objects, object_line
+from fedbus.bus.process.files import check_output
+from fedbus.bus.recording.lines import lines_before_objects, object_line
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 

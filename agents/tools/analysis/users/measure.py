@@ -37,7 +37,7 @@ from fedbus.agents.tools.simulation.elastic import Elastic
 from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate, Vector
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.interface import EventBus
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.recording.files import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

@@ -13,7 +13,7 @@ from fedbus.agents.client.trainer import Finished, Progress
 from fedbus.agents.core.client_protocol.messages import Assignment, UploadRejected, Welcome, parse_whole
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.agents.runtime.tasks import background
+from fedbus.bus.process.tasks import background
 from tests.builders import assigned
 from tests.conftest import wait_for
 

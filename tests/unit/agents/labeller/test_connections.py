@@ -7,9 +7,9 @@ import socket
 
 import pytest
 
+from fedbus.agents.core.labels.errors import ApiAddressError, ApiUnavailableError
 from fedbus.agents.labeller import api
-from fedbus.agents.labeller.errors import ApiAddressError, ApiUnavailableError
-from fedbus.agents.runtime.tasks import background
+from fedbus.bus.process.tasks import background
 from tests.conftest import wait_for
 from tests.unit.agents.labeller.conftest import Labelling
 from tests.unit.agents.labeller.label_server import LabelServer

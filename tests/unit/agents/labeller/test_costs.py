@@ -2,10 +2,10 @@ from __future__ import annotations
 
 from typing import Literal
 
+import numpy as np
 import pytest
 
-from fedbus.agents.labeller.costs import NOTHING, dollars, estimate, image_tokens
-from fedbus.agents.labeller.models import UNKNOWN_MODEL, read_models
+from fedbus.agents.labeller.costs import NOTHING, UNKNOWN_MODEL, dollars, estimate, image_tokens, read_models
 from fedbus.agents.labeller.prompt import Prompt
 
 GPT_4O = read_models().facts("gpt-4o")
@@ -48,7 +48,7 @@ def test_newer_models_count_patches(side: int, detail: Literal["low", "high"], t
 
 def test_an_estimate_is_an_upper_bound():
     prompt = Prompt(("cat", "dog"))
-    total = estimate(11, height=28, width=28, prompt=prompt, facts=GPT_4O, images_per_request=5)
+    total = estimate(11, np.zeros((28, 28, 3), np.uint8), prompt=prompt, facts=GPT_4O, images_per_request=5)
     assert (total.images, total.requests) == (11, 3)
     text = 3 * (len(prompt.system) + len(prompt.schema_text(5)))
     assert total.prompt_tokens > 11 * 85 + text / 4
@@ -59,7 +59,8 @@ def test_an_estimate_is_an_upper_bound():
 def test_larger_requests_repeat_the_prompt_less_often():
     prompt = Prompt(tuple(f"class {index}" for index in range(1000)))
     costs = [
-        estimate(100, height=224, width=224, prompt=prompt, facts=GPT_4O, images_per_request=k).cost for k in (1, 5, 20)
+        estimate(100, np.zeros((224, 224, 3), np.uint8), prompt=prompt, facts=GPT_4O, images_per_request=k).cost
+        for k in (1, 5, 20)
     ]
     assert costs[0] > costs[1] > costs[2] > 0
 
@@ -73,9 +74,9 @@ def test_small_sums_keep_two_digits(amount: float, text: str):
 
 def test_no_images_cost_nothing():
     prompt = Prompt(("cat", "dog"))
-    none = estimate(0, height=28, width=28, prompt=prompt, facts=GPT_4O, images_per_request=5)
+    none = estimate(0, np.zeros((28, 28, 3), np.uint8), prompt=prompt, facts=GPT_4O, images_per_request=5)
     assert none == NOTHING
-    unknown = estimate(1, height=28, width=28, prompt=prompt, facts=UNKNOWN_MODEL, images_per_request=5)
+    unknown = estimate(1, np.zeros((28, 28, 3), np.uint8), prompt=prompt, facts=UNKNOWN_MODEL, images_per_request=5)
     assert (NOTHING + unknown).cost is None
 
 

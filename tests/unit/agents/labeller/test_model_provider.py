@@ -11,11 +11,12 @@ import torch
 from PIL import Image
 from transformers import ViTForImageClassification, ViTImageProcessor, ViTModel, pipeline
 
+from fedbus.agents.core.labels.errors import LabelModelError, NothingLabelledError
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.labeller import model_provider, providers
-from fedbus.agents.labeller.errors import LabelModelError, NothingLabelledError
+from fedbus.agents.labeller import providers
+from fedbus.agents.labeller import providers as model_provider
 from fedbus.agents.labeller.image_classifier import ImageClassifier
-from fedbus.agents.labeller.label_dataset import label_dataset
+from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import Dataset, DatasetManifest, ImageEntry, load_dataset, write_dataset

@@ -9,7 +9,7 @@ import pytest
 
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.schemas.run_config import DEFAULT_LABEL_MODEL, LabellingSpec
-from fedbus.agents.labeller.models import UNKNOWN_MODEL, read_models
+from fedbus.agents.labeller.costs import UNKNOWN_MODEL, read_models
 
 TODAY = date(2026, 12, 21)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.labeller.errors import UnreadableRepliesError
+from fedbus.agents.core.labels.errors import UnreadableRepliesError
 from tests.unit.agents.labeller.conftest import CLASSES, Labelling
 from tests.unit.agents.labeller.label_server import COMPLETION_TOKENS, PROMPT_TOKENS, WRAPPERS, LabelServer
 

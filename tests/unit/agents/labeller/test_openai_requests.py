@@ -12,12 +12,12 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
+from fedbus.agents.core.labels.errors import ApiKeyMissingError, ApiRefusedError, ApiUnavailableError, CostLimitError
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.costs import dollars
-from fedbus.agents.labeller.errors import ApiKeyMissingError, ApiRefusedError, ApiUnavailableError, CostLimitError
 from fedbus.agents.labeller.openai_provider import openai_provider
-from fedbus.agents.runtime.tasks import gather_or_cancel
+from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.values import Ref
 from tests.builders import ANY_REF, ref_of
 from tests.conftest import wait_for

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from fedbus.agents.labeller.errors import ApiRefusedError, ApiUnavailableError, UnreadableRepliesError
+from fedbus.agents.core.labels.errors import ApiRefusedError, ApiUnavailableError, UnreadableRepliesError
 from tests.unit.agents.labeller import providers
 from tests.unit.agents.labeller.conftest import Labelling
 from tests.unit.agents.labeller.label_server import Answered, LabelServer, completion

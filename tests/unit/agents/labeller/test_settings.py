@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from fedbus.agents.labeller.errors import ApiKeyUnusableError
+from fedbus.agents.core.labels.errors import ApiKeyUnusableError
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.settings import wrong_setting
 

@@ -7,8 +7,8 @@ from typing import NoReturn
 
 import pytest
 
-from fedbus.agents.runtime.tasks import background, gather_or_cancel
 from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.process.tasks import background, gather_or_cancel
 
 
 async def missing(name: str) -> NoReturn:

@@ -11,12 +11,17 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.bus.process.files import remove_half_written, write_atomically, write_private
-from fedbus.bus.process.folders import remove_left_behind, temporary_folder
+from fedbus.bus.process.files import (
+    remove_half_written,
+    remove_left_behind,
+    temporary_folder,
+    write_atomically,
+    write_private,
+)
 
 HOLDER = """
 import sys
-from fedbus.bus.process.folders import temporary_folder
+from fedbus.bus.process.files import temporary_folder
 with temporary_folder("test") as folder:
     (folder / "file").write_bytes(b"x")
     print(folder, flush=True)

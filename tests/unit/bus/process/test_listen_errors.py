@@ -8,8 +8,7 @@ import socket
 
 import pytest
 
-from fedbus.bus.errors import HostUnusableError, PortTakenError
-from fedbus.bus.process.listen_errors import cannot_listen
+from fedbus.bus.errors import HostUnusableError, PortTakenError, cannot_listen
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import NOTHING, OutputTakenError, check_output
+from fedbus.bus.process.files import NOTHING, OutputTakenError, check_output, write_atomically
 
 
 def packed(content: bytes) -> bytes:

@@ -14,9 +14,9 @@ from fedbus.agents.core.learning.scores import MAX_LOSS
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import LARGEST_LOSS
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.recording import formats
+from fedbus.bus.recording import lines as formats
 from fedbus.bus.recording.files import load_recording
-from fedbus.bus.recording.formats import FORMAT, upgrade_event
+from fedbus.bus.recording.lines import FORMAT, upgrade_event
 from fedbus.bus.schemas.payload import Payload, new_role, payloads, temporary_declarations
 from tests.conftest import SMALL_RUN
 

@@ -10,7 +10,9 @@ from pydantic import BaseModel
 
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import (
+    BULK,
     EVERY_ROLE,
+    Document,
     Live,
     Payload,
     Token,
@@ -18,9 +20,9 @@ from fedbus.bus.schemas.payload import (
     messages_of,
     new_role,
     payloads,
+    references,
     temporary_declarations,
 )
-from fedbus.bus.schemas.references import BULK, Document, references
 from fedbus.bus.schemas.subjects import address, filter_of
 from fedbus.bus.schemas.values import Name, Ref
 from tests.builders import config, run_started

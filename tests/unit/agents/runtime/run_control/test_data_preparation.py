@@ -12,7 +12,7 @@ import pytest
 from fedbus.agents.runtime.run_control import data_preparation
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, PreparedData, prepare_data
 from fedbus.artifacts.model_specs import VectorSpec
-from fedbus.bus.process.outputs import OutputTakenError
+from fedbus.bus.process.files import OutputTakenError
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, QuestionError, TableError
 from fedbus.data.source_options import SourceOptions

@@ -22,8 +22,7 @@ from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.agents.tools.simulation.learner import Vector
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
-from fedbus.bus.recording.files import Recording, load_recording
-from fedbus.bus.recording.opened import bus_of
+from fedbus.bus.recording.files import Recording, bus_of, load_recording
 from fedbus.bus.schemas.envelope import Stored
 from tests.builders import config
 from tests.small_data import sources

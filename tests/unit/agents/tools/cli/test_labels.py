@@ -16,15 +16,15 @@ import numpy as np
 import pytest
 from typer.testing import CliRunner, Result
 
-from fedbus.agents.core.labels.errors import LabelsFileError
-from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import RecordedAnswers
-from fedbus.agents.labeller.errors import (
+from fedbus.agents.core.labels.errors import (
     ApiKeyMissingError,
     CostLimitError,
+    LabelsFileError,
     NothingLabelledError,
     UnreadableRepliesError,
 )
+from fedbus.agents.core.labels.matching import LabelMatcher
+from fedbus.agents.core.labels.sources import RecordedAnswers
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.agents.tools.cli.labels import app
 from fedbus.agents.tools.cli.main import main

@@ -15,7 +15,7 @@ from fedbus.agents.tools.analysis.tables import ResultTable, as_frame, as_pandas
 from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
 from fedbus.agents.tools.experiments.results import SweepResults, safe_csv, text_table, write_tables
 from fedbus.agents.tools.experiments.scores import scores_of, spread_of
-from fedbus.bus.process.outputs import HEAD_BYTES, OutputTakenError
+from fedbus.bus.process.files import HEAD_BYTES, OutputTakenError
 from fedbus.testing import simulate
 from tests.unit.agents.tools.experiments.made_up import results, scores
 

@@ -6,10 +6,9 @@ import sys
 
 import pytest
 
-from fedbus.agents.runtime.packages import PackageMissingError
 from fedbus.agents.tools.system.settings import TraceSettings
 from fedbus.agents.tools.system.tracing import SENDER, check_tracing
-from fedbus.bus.process.installation import install_command
+from fedbus.bus.process.installation import PackageMissingError, install_command
 
 BASE, TRACES = "OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"
 

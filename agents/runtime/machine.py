@@ -1,0 +1,56 @@
+"""Find out about this machine: its cores, its cache folder, and which addresses are its own.
+
+Requests to its own addresses bypass the proxies of the environment.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+from pathlib import Path
+from typing import Literal
+from urllib.parse import urlsplit
+
+
+def available_cores() -> int:
+    """Return the number of cores that this process may use."""
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
+def cache_folder() -> Path:
+    """Return this account's cache folder: ``fedbus`` below ``XDG_CACHE_HOME`` or ``~/.cache``."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fedbus"
+
+
+def is_loopback(host: str) -> bool:
+    """Return True for ``localhost``, its subdomains, and every loopback address."""
+    host = host.rstrip(".")
+    if host == "localhost" or host.endswith(".localhost"):
+        return True
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    # Python before 3.13 does not count ::ffff:127.0.0.1 as loopback.
+    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
+
+
+def is_this_machine(url: str) -> bool:
+    """Return True if the URL's host is a loopback address or name."""
+    return is_loopback(urlsplit(url).hostname or "")
+
+
+def uses_proxy(url: str) -> bool:
+    """Return the ``trust_env`` argument of an httpx client for this URL: False for this machine.
+
+    With True, httpx creates a transport for each proxy in the environment, even if it does not use it. That fails for a
+    SOCKS proxy if an optional package is missing.
+    """
+    return not is_this_machine(url)
+
+
+def websocket_proxy(url: str) -> Literal[True] | None:
+    """Return the ``proxy`` argument of ``websockets.connect``: None for this machine, else True."""
+    return None if is_this_machine(url) else True

@@ -1,0 +1,99 @@
+"""Start and stop asyncio tasks so that none outlives its owner.
+
+The code that starts a task also gets its errors. A signal stops the process even if a task hangs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import threading
+from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator
+from typing import Any, NoReturn, TypeVar
+
+T = TypeVar("T")
+
+
+@contextlib.asynccontextmanager
+async def background(work: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.Task[None]]:
+    """Run ``work`` during the ``async with`` block, and cancel it at the end. If it fails, so does the block."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(work)
+            try:
+                yield task
+            finally:
+                task.cancel()
+    except BaseExceptionGroup as failures:
+        raise_first(failures)
+
+
+async def gather_or_cancel(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    """Return the results of all coroutines in order, like ``asyncio.gather``. If one fails, cancel the others."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(work) for work in works]
+    except BaseExceptionGroup as failures:
+        raise_first(failures)
+    return [task.result() for task in tasks]
+
+
+async def until(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> None:
+    """Run ``work`` until it returns or ``stop`` is set, which cancels it. Errors of ``work`` are raised."""
+    async with background(work) as running:
+        stopping = asyncio.create_task(stop.wait())
+        try:
+            await asyncio.wait({stopping, running}, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            stopping.cancel()
+
+
+def raise_first(failures: BaseExceptionGroup[BaseException]) -> NoReturn:
+    """Raise the first exception of a group, so that callers can catch it by its class.
+
+    ``except`` does not look into groups. The first exception counts, because later ones often follow from it. They
+    remain in the traceback as its cause.
+    """
+    first = failures.exceptions[0]
+    while isinstance(first, BaseExceptionGroup):
+        first = first.exceptions[0]
+    raise first from (failures if len(failures.exceptions) > 1 else None)
+
+
+GONE_S = 1.5
+"""Maximum seconds from the signal to the end of the process, so that Ctrl-C works soon even if the broker is frozen or
+a model still computes."""
+log = logging.getLogger(__name__)
+
+
+@contextlib.contextmanager
+def set_by_signals(stop: asyncio.Event, *, gone_s: float | None = None) -> Iterator[None]:
+    """Set ``stop`` on SIGTERM and SIGINT.
+
+    With ``gone_s``, the process exits with code 0 at most this many seconds after the signal, even if tasks still run.
+    Unfinished work is repeated later, because the event stream shows that its result is missing.
+    """
+    loop = asyncio.get_running_loop()
+
+    def handle_signal() -> None:
+        if gone_s is not None and not stop.is_set():
+            timer = threading.Timer(gone_s, _exit)
+            timer.daemon = True
+            timer.start()
+        stop.set()
+
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, handle_signal)
+    try:
+        yield
+    finally:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            loop.remove_signal_handler(number)
+
+
+def _exit() -> None:
+    log.info("shutdown timed out; exiting with tasks still running")
+    os._exit(0)
