@@ -1,0 +1,51 @@
+"""Check that the module names of earlier versions lead to today's modules."""
+
+from __future__ import annotations
+
+import importlib
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from fedbus.old_names import MOVED, new_name
+from tests.upgrade.releases import COMMITS, ROOT, is_known
+
+
+def is_module(name: str) -> bool:
+    path = ROOT.joinpath(*name.split("."))
+    return path.with_suffix(".py").is_file() or (path / "__init__.py").is_file()
+
+
+def test_each_old_name_leads_to_a_module_and_hides_none() -> None:
+    assert [old for old in MOVED if not is_module(new_name(old))] == []
+    assert [old for old in MOVED if is_module(old)] == []
+
+
+@pytest.mark.skipif(not is_known(COMMITS[-1]), reason="this checkout lacks the released commit")
+def test_every_module_of_the_last_release_has_a_successor() -> None:
+    command = ["git", "ls-tree", "-r", "--name-only", COMMITS[-1], "agents", "artifacts", "bus", "data"]
+    files = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout.split()
+    names = [file[:-3].removesuffix("/__init__").replace("/", ".") for file in files if file.endswith(".py")]
+    assert len(names) > 600
+    assert [name for name in names if not is_module(new_name(name))] == []
+
+
+@pytest.mark.parametrize(
+    ("old", "name"),
+    [
+        ("fedbus.agents.schemas.events", "RunStarted"),
+        ("fedbus.agents.cli.main", "main"),
+        ("fedbus.agents.labeller.replies", "Reply"),
+    ],
+)
+def test_an_old_name_gives_the_same_class_without_a_warning(old: str, name: str) -> None:
+    assert getattr(importlib.import_module(old), name) is getattr(importlib.import_module(new_name(old)), name)
+
+
+def test_python_m_runs_a_moved_package_without_a_warning(tmp_path: Path) -> None:
+    command = [sys.executable, "-W", "error", "-m", "fedbus.agents.cli", "--version"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=True)
+    assert done.stdout.startswith("fedbus ")
+    assert done.stderr == ""
