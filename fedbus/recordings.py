@@ -15,9 +15,8 @@ from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, user_results
 from fedbus.agents.tools.analysis.replay import Replay, replay_run
-from fedbus.agents.tools.analysis.replay.other_rules import OtherAggregation
 from fedbus.agents.tools.analysis.tables import TableName, as_frame, table_of
-from fedbus.agents.tools.analysis.what_if import Influence, OtherRound, WhatIf
+from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.bus.recording import files
 from fedbus.results import Event, Report, public_event, report_of
 

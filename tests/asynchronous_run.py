@@ -10,9 +10,8 @@ from typing import TypeVar
 import numpy as np
 
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
-from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, PublishEvent
-from fedbus.agents.core.rounds.plan import RunState
-from fedbus.agents.core.rounds.router import RoundRouter
+from fedbus.agents.core.rounds.asynchronous import RoundRouter
+from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, PublishEvent, RunState
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from datetime import UTC, datetime
 from weakref import WeakSet
 
 from fedbus.agents.aggregator.distributed_aggregation import DistributedAggregation, OnBatch, RoundKey
-from fedbus.agents.aggregator.progress_listener import ProgressListener
 from fedbus.agents.aggregator.update_fetcher import FetchedUpdate, fetch_in_order
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
-from fedbus.agents.core.rounds.router import RoundRouter
+from fedbus.agents.core.rounds.asynchronous import RoundRouter
 from fedbus.agents.core.rounds.state import PendingUpdate
-from fedbus.agents.core.schemas.events import RoundExtended, RoundPlanned, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import Progress, RoundExtended, RoundPlanned, RunFinished, RunStarted
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.agents.runtime.event_loop import Follower
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, RoundStatus, expose, round_metrics
@@ -23,7 +23,7 @@ from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import until
+from fedbus.bus.process.tasks import background, until
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 
@@ -41,7 +41,7 @@ class Aggregator:
         self._bus = bus
         self._follower = Follower(bus, "aggregator")
         self._updates = DistributedAggregation(bus, self._add, self._follower.wake)
-        self._progress = ProgressListener(bus, self._heard_progress)
+        self._progress = _ProgressListener(bus, self._heard_progress)
         self._runs: dict[str, RunStarted] = {}
         self._routers: dict[str, RoundRouter] = {}
         self._rounds: dict[RoundKey, RoundAggregation] = {}
@@ -273,3 +273,54 @@ async def serve(bus: Bus, stop: asyncio.Event) -> None:
     # Before the first await, so that the agent is not reported as ready until it has read the stream.
     expose(MetricSource(aggregator.figures, lambda: aggregator.is_live))
     await until(stop, aggregator.serve())
+
+
+class _ProgressListener:
+    """Waits for the next progress of a run.
+
+    A hundred clients report their progress some hundred times a second. So the listener subscribes to the messages of
+    one run at a time, and only until the first one arrives.
+
+    Args:
+        heard: called with the name of a run after a client of the run has reported progress.
+    """
+
+    def __init__(self, bus: Bus, heard: Callable[[str], object]) -> None:
+        self._bus = bus
+        self._heard = heard
+        self._wanted: set[str] = set()
+        self._changed = asyncio.Event()
+        self._waiting: dict[str, asyncio.Task[None]] = {}
+
+    @contextlib.asynccontextmanager
+    async def connected(self) -> AsyncIterator[None]:
+        """Receive messages until the end of the block."""
+        async with background(self._serve()):
+            yield
+
+    def wait_for(self, run: str) -> None:
+        """Call ``heard`` once, as soon as a client of the run reports progress."""
+        self._wanted.add(run)
+        self._changed.set()
+
+    def forget(self, run: str) -> None:
+        """Stop waiting for the progress of a run that has ended."""
+        self._wanted.discard(run)
+        if (waiting := self._waiting.pop(run, None)) is not None:
+            waiting.cancel()
+
+    async def _serve(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await self._changed.wait()
+                self._changed.clear()
+                for run in self._wanted - self._waiting.keys():
+                    self._waiting[run] = group.create_task(self._wait_for(run))
+
+    async def _wait_for(self, run: str) -> None:
+        async with self._bus.subscribe_live(Progress, run=run) as messages:
+            async for _ in messages:
+                break
+        self._wanted.discard(run)
+        self._waiting.pop(run, None)
+        self._heard(run)

@@ -6,10 +6,8 @@ import asyncio
 import logging
 from datetime import UTC, datetime
 
-from fedbus.agents.core.rounds.end_reasons import over, unknown
-from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, PublishEvent, ReadDataset
-from fedbus.agents.core.rounds.open_runs_checkpoint import OpenRuns
-from fedbus.agents.core.rounds.plan import RunState, task_spec
+from fedbus.agents.core.rounds.open_runs import OpenRuns, over, unknown
+from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, PublishEvent, ReadDataset, RunState, task_spec
 from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished, RunStarted
 from fedbus.agents.runtime.event_loop import Follower
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, RoundStatus, expose, round_metrics

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedbus.agents.core.client_protocol.runs import Runs
-from fedbus.agents.core.rounds.open_runs_checkpoint import SETTLE_EVERY, OpenRuns
+from fedbus.agents.core.rounds.open_runs import SETTLE_EVERY, OpenRuns
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.schemas.events import MAX_OPEN_RUNS, OpenRunsCheckpoint, RunFinished, RunStarted
 from fedbus.agents.runtime.start_position import start_position_of

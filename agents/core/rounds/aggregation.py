@@ -18,12 +18,17 @@ from fedbus.agents.core.learning.encodings import Buffer, clipped_parts
 from fedbus.agents.core.learning.fixed_point import UpdatePart, inputs_digest
 from fedbus.agents.core.learning.selection import ExampleCounts, steps_taken
 from fedbus.agents.core.rounds.asynchronous import round_state
-from fedbus.agents.core.rounds.attacks.forged_round import under_attack
-from fedbus.agents.core.rounds.forked_rounds import round_since_origin
-from fedbus.agents.core.rounds.norm_limit import NormLimit
-from fedbus.agents.core.rounds.server_update import AggregatedModel, NewArray, in_memory, server_update
-from fedbus.agents.core.rounds.staleness import staleness_factor
+from fedbus.agents.core.rounds.attacks.forging import under_attack
+from fedbus.agents.core.rounds.server_update import (
+    AggregatedModel,
+    NewArray,
+    NormLimit,
+    in_memory,
+    server_update,
+    staleness_factor,
+)
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, code_of
+from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundPlanned, RunStarted, UpdateRejected
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy

@@ -1,23 +1,29 @@
-"""The state of one round in an asynchronous run.
+"""The rounds of an asynchronous run, which make their models from the next updates that arrive.
 
-Such a round makes its model from the next updates that arrive, whatever round their tasks are from. ``RoundRouter``
-selects the events for each round.
+The task of such an update can be from an earlier round. ``RoundRouter`` decides which round receives an event, and
+``AsynchronousRound`` when that round closes.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState
+from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, sequence_in
 from fedbus.agents.core.schemas.events import (
     RejectionCode,
+    RoundClosed,
+    RoundFailed,
     RoundPayload,
     RoundPlanned,
     RunStarted,
+    TaskAssigned,
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
@@ -163,3 +169,108 @@ class AsynchronousRound(RoundState):
         if not self.open or self.deadline is None:
             return None
         return min(self.deadline, self._period_end or self.deadline)
+
+
+class RoundRouter:
+    """Assigns the events of one run to its rounds.
+
+    In a synchronous run, each round receives its own events. In an asynchronous run, an update belongs to the first
+    round that closes with it, whatever round its task is from: ``RoundClosed.through`` separates the updates of two
+    rounds. So the events alone decide, and every reader of the stream gets the same result.
+
+    Pass every event of the run once, in stream order::
+
+        for number, event in router.deliveries(stored):
+            rounds[number].fold(event)  # a RoundAggregation
+    """
+
+    def __init__(self, config: RunConfig) -> None:
+        self._is_asynchronous = config.asynchronous is not None
+        self._last = config.rounds
+        self._bases: dict[int, str] = {}
+        """SHA-256 of each planned round's base model."""
+        self._open_tasks: set[tuple[int, str]] = set()
+        """Round and user of the tasks without an update."""
+        self._collecting: int | None = None
+        """The round that receives updates now."""
+        self._final: int | None = None
+        """The round after which no other one receives updates."""
+        self._closed: list[tuple[int, int]] = []
+        """For each closed round, the sequence of its last update and its number."""
+        self._undecided: list[tuple[int, Stored]] = []
+        """Events about updates since the last closed round, each with the position that decides on its round."""
+        self._waiting: tuple[Stored, ...] = ()
+        self._refused: dict[int, int] = {}
+        """The own round of each update without an open task, by sequence."""
+
+    def deliveries(self, stored: Stored) -> Iterator[tuple[int, Stored]]:
+        """Yield the events to apply now, each with the number of its round: this one, and those that waited for it."""
+        numbers = self.rounds_of(stored)
+        yield from ((number, stored) for number in numbers)
+        if isinstance(stored.event.data, RoundPlanned):
+            yield from ((number, event) for number in numbers for event in self.waiting())
+
+    def rounds_of(self, stored: Stored) -> tuple[int, ...]:
+        """Return the numbers of the rounds that receive this event. Empty if it belongs to none, or has to wait."""
+        data = stored.event.data
+        if not isinstance(data, RoundPayload) or data.round == 0:
+            return ()
+        if not self._is_asynchronous:
+            return (data.round,)
+        match data:
+            case RoundPlanned():
+                self._plan(data)
+            case TaskAssigned():
+                self._open_tasks.add((data.round, data.user))
+            case UpdateSubmitted():
+                if (data.round, data.user) not in self._open_tasks or data.base_model != self._bases.get(data.round):
+                    # The own round rejects it, as in a synchronous run.
+                    self._refused[stored.sequence] = data.round
+                    return (data.round,)
+                self._open_tasks.remove((data.round, data.user))
+                return self._collect(stored.sequence, stored)
+            case UpdateRejected():
+                return self._rejected(stored, data)
+            case RoundClosed() | RoundFailed():
+                self._end(data)
+            case _:
+                pass
+        return (data.round,)
+
+    def waiting(self) -> tuple[Stored, ...]:
+        """Return the events that the round planned last has to receive directly after its plan."""
+        return self._waiting
+
+    def _plan(self, data: RoundPlanned) -> None:
+        if data.round not in self._bases:
+            self._bases[data.round] = data.base_model.sha256
+            self._collecting = data.round
+            self._waiting = tuple(event for _, event in self._undecided)
+
+    def _collect(self, position: int, stored: Stored) -> tuple[int, ...]:
+        if self._final is not None:
+            return (self._final,)
+        self._undecided.append((position, stored))
+        return () if self._collecting is None else (self._collecting,)
+
+    def _rejected(self, stored: Stored, data: UpdateRejected) -> tuple[int, ...]:
+        """Return the round of the rejected update, or of a task that no client can do."""
+        if (sequence := sequence_in(data.attempt)) is None:
+            if data.code == "refused":
+                self._open_tasks.discard((data.round, data.user))
+            return self._collect(stored.sequence, stored)
+        if sequence in self._refused:
+            return (self._refused[sequence],)
+        index = bisect_left(self._closed, (sequence, 0))
+        return (self._closed[index][1],) if index < len(self._closed) else self._collect(sequence, stored)
+
+    def _end(self, data: RoundClosed | RoundFailed) -> None:
+        if data.round != self._collecting:
+            return
+        self._collecting = None
+        if isinstance(data, RoundFailed) or data.round >= self._last:
+            self._final = data.round
+            self._undecided = []
+            return
+        self._closed.append((data.through, data.round))
+        self._undecided = [(position, event) for position, event in self._undecided if position > data.through]

@@ -1,33 +1,43 @@
 """The rules of the dispatcher: select users, plan rounds, assign tasks, start the next round and finish the run.
 
-This module does no I/O. ``fold`` applies events, and ``decide`` returns the next action. The dispatcher carries it out,
-and the resulting events come back through ``fold``.
+This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide`` returns the next action. The caller
+carries it out, and the resulting events come back through ``fold``.
 """
 
 from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 from functools import cached_property
 
 import numpy as np
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.limits import value_bound
-from fedbus.agents.core.rounds.end_reasons import over
-from fedbus.agents.core.rounds.forked_rounds import round_since_origin
-from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, PublishEvent, ReadDataset
-from fedbus.agents.core.rounds.progress import PROGRESS_EVENTS, RoundProgress
+from fedbus.agents.core.rounds.open_runs import over
 from fedbus.agents.core.rounds.settings import check_settings
-from fedbus.agents.core.rounds.stragglers import straggler_epochs, without_dropped
 from fedbus.agents.core.rounds.task_labels import with_task_labels
-from fedbus.agents.core.rounds.user_selection import BusyUsers, derived_seed, select_users
+from fedbus.agents.core.rounds.user_selection import (
+    BusyUsers,
+    derived_seed,
+    random_generator,
+    round_since_origin,
+    select_users,
+    straggler_epochs,
+    without_dropped,
+)
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     FROM_IMAGES,
+    EvaluationFailed,
     ImagesLabelled,
+    ModelEvaluated,
+    ModelPublished,
+    RoundClosed,
     RoundFailed,
+    RoundPayload,
     RoundPlanned,
     RoundStarted,
     RunFinished,
@@ -38,8 +48,131 @@ from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunCon
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
+
+
+@dataclass(frozen=True)
+class ReadDataset:
+    """Read the run's dataset object and pass it to ``RunState.open``. If it is lost, set ``RunState.problem``."""
+
+    dataset: Ref
+
+
+@dataclass(frozen=True)
+class PlanRound:
+    """Plan a round: store the settings of its tasks as an object, and publish the event that ``planned`` returns.
+
+    Attributes:
+        users: the users who get a task.
+        quorum: the number of updates that close the round.
+        server_state: the vectors that the strategy keeps between rounds, such as momentum, if any.
+        largest_value: the largest allowed magnitude of a value in an update.
+        carried: the number of open tasks of earlier rounds whose updates can count, in asynchronous runs.
+    """
+
+    started: RoundStarted
+    base_model: Ref
+    users: tuple[str, ...]
+    quorum: int
+    learning_rate: float
+    deadline_s: float
+    server_state: Ref | None
+    largest_value: float
+    carried: int = 0
+
+    def planned(self, spec: Ref, now: datetime) -> RoundPlanned:
+        """Return the event that opens the round. Its deadline is counted from ``now``."""
+        return RoundPlanned(
+            run=self.started.run,
+            round=self.started.round,
+            base_model=self.base_model,
+            spec=spec,
+            users=len(self.users),
+            carried=self.carried,
+            quorum=self.quorum,
+            learning_rate=self.learning_rate,
+            deadline=now + timedelta(seconds=self.deadline_s),
+            deadline_s=self.deadline_s,
+            server_state=self.server_state,
+            largest_value=self.largest_value,
+        )
+
+    def failed(self, reason: str) -> RoundFailed:
+        """Return the event for a round that cannot be planned."""
+        text = f"the round cannot be planned: {reason}"[:500]
+        return RoundFailed(run=self.started.run, round=self.started.round, reason=text)
+
+
+@dataclass(frozen=True)
+class AssignTasks:
+    """Publish these events, which assign one task each."""
+
+    tasks: tuple[TaskAssigned, ...]
+
+
+@dataclass(frozen=True)
+class PublishEvent:
+    """Publish this event."""
+
+    data: Payload
+
+
+Intent = ReadDataset | PlanRound | AssignTasks | PublishEvent
+
+
+_PROGRESS_EVENTS = (
+    RoundStarted,
+    RoundPlanned,
+    TaskAssigned,
+    RoundClosed,
+    RoundFailed,
+    ModelPublished,
+    ModelEvaluated,
+    EvaluationFailed,
+)
+"""The events that change a ``RoundProgress``."""
+
+
+@dataclass
+class RoundProgress:
+    """The events of one round so far. ``since`` is the time of the first one."""
+
+    since: datetime
+    started: RoundStarted | None = None
+    planned: RoundPlanned | None = None
+    assigned: set[str] = field(default_factory=set)
+    closed: bool = False
+    failed: RoundFailed | None = None
+    published: ModelPublished | None = None
+    evaluated: bool = False
+    evaluation_failed: EvaluationFailed | None = None
+
+    def fold(self, data: RoundPayload) -> None:
+        """Apply one event of this round. Applying it twice changes nothing."""
+        match data:
+            case RoundStarted():
+                self.started = self.started or data
+            case RoundPlanned():
+                self.planned = self.planned or data
+            case TaskAssigned():
+                self.assigned.add(data.user)
+            case RoundClosed():
+                self.closed = True
+            case RoundFailed():
+                if self.published is None:
+                    self.failed = self.failed or data
+            case ModelPublished():
+                if self.failed is None:
+                    self.published = self.published or data
+            case ModelEvaluated():
+                self.evaluated = True
+            case EvaluationFailed():
+                self.evaluation_failed = self.evaluation_failed or data
+            case _:
+                pass
+
 
 MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
 """The smallest normal float32: clients compute in float32, where a smaller learning rate could become 0."""
@@ -101,7 +234,7 @@ class RunState:
                 self.labelled[data.user] = with_task_labels(self.started, data)
         elif isinstance(data, RunFinished):
             self.finished = self.finished or data
-        elif isinstance(data, PROGRESS_EVENTS):
+        elif isinstance(data, _PROGRESS_EVENTS):
             self.rounds.setdefault(data.round, RoundProgress(stored.time)).fold(data)
 
     def rejection_reason(self, number: int) -> str | None:
@@ -240,7 +373,8 @@ class RunState:
         if (number, count) not in self._selected:
             # Cached, because this is called after every event. Only the current round is needed.
             since = round_since_origin(self.started, number)
-            selected = free if count >= len(free) else select_users(free, count, config.seed, since)
+            generator = random_generator(config.seed, "users", since)
+            selected = free if count >= len(free) else select_users(free, count, generator)
             self._selected = {(number, count): without_dropped(config, selected, since)}
         return self._selected[number, count]
 

@@ -1,6 +1,7 @@
-"""The server update: run the strategy's step on a round's accumulated updates.
+"""Compute a round's model: how much each update is scaled down, and the strategy's step on their sum.
 
-The term is that of Reddi et al., Adaptive Federated Optimization (2021, arXiv 2003.00295).
+The term "server update" is that of Reddi et al., Adaptive Federated Optimization (2021, arXiv 2003.00295). The factors
+follow from the events alone, so every reader of the stream gets the same model.
 """
 
 from __future__ import annotations
@@ -8,11 +9,15 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import Buffer
+from fedbus.agents.core.learning.limits import round_limit
+from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
 from fedbus.agents.core.strategies.registry import AnyStrategy
 from fedbus.agents.core.strategies.strategy import (
     Accumulator,
@@ -23,6 +28,69 @@ from fedbus.agents.core.strategies.strategy import (
     check_result,
 )
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
+
+
+class UpdateNormUnknownError(FedbusError):
+    """A run clips updates to a multiple of their median norm, and an update was submitted without its norm."""
+
+    code = "norm"
+
+
+class NormLimit:
+    """The L2 norm to which larger updates of a round are scaled down.
+
+    It is a fixed limit (``clip_norm``), a multiple of the accepted updates' median norm (``clip_to_median``), or the
+    smaller of both.
+
+    Args:
+        clips: whether the run's strategy supports ``clip_to_median``.
+    """
+
+    def __init__(self, config: RunConfig, state: RoundState, *, clips: bool) -> None:
+        self._state = state
+        # If hostile users forge their updates, the limits apply to the forged ones: see ``attacks/forging.py``.
+        is_forged = config.attack is not None and config.attack.changes_updates
+        self._fixed = None if is_forged else config.clip_norm
+        self._multiple = config.clip_to_median if clips and not is_forged else None
+
+    @property
+    def norm(self) -> float | None:
+        """The limit, or None if there is none. With ``clip_to_median``, it is final only when the round has closed."""
+        return self._fixed if self._state.closed is None else self._final_norm
+
+    @cached_property
+    def _final_norm(self) -> float | None:
+        """The limit of a closed round, whose set of accepted updates is final."""
+        norms = [pending.update.norm for pending in self._state.counted.values() if pending.weight > 0]
+        return round_limit([norm for norm in norms if norm is not None], self._fixed, self._multiple)
+
+    def of(self, pending: PendingUpdate) -> float | None:
+        """Return the norm to which this update has to be clipped, or None if it needs no clipping.
+
+        For an update whose norm is not known, this is the limit, because the update may need clipping.
+        """
+        norm, limit = pending.update.norm, self.norm
+        return None if norm is not None and limit is not None and norm <= limit else limit
+
+    def check(self, pending: PendingUpdate) -> None:
+        """Check that the update has a norm if the limit depends on the median norm.
+
+        Raises:
+            UpdateNormUnknownError: it has none.
+        """
+        if pending.update.norm is None and self._multiple is not None:
+            raise UpdateNormUnknownError("the run clips updates to their median norm, and this one has no norm")
+
+
+def staleness_factor(spec: AsynchronousSpec | None, staleness: int) -> np.float32 | None:
+    """Return the factor for the values of an update that is ``staleness`` models old, or None if it is 1.
+
+    Its low precision hides nearly all differences between CPUs in the last digits of the power.
+    """
+    if spec is None or staleness <= 0 or spec.staleness_exponent == 0:
+        return None
+    return np.float32((1.0 + staleness) ** -spec.staleness_exponent)
+
 
 NewArray = Callable[[int], NDArray[np.float32]]
 """Creates a float32 array of this many zeros, in memory or in a memory-mapped file.

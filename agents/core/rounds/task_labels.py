@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import numpy as np
-
-from fedbus.agents.core.rounds.attacks.backdoor import patched_examples
-from fedbus.agents.core.rounds.user_selection import derived_seed
+from fedbus.agents.core.rounds.attacks.hostile_users import patched_examples
+from fedbus.agents.core.rounds.user_selection import random_generator
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 
@@ -21,7 +19,7 @@ def held_back(config: RunConfig, user: str, labels: Sequence[int | None]) -> fro
     if not config.held_back or len(labelled) < 2:
         return frozenset()
     count = min(max(1, round(config.held_back * len(labelled))), len(labelled) - 1)
-    generator = np.random.Generator(np.random.PCG64(derived_seed(config.seed, f"held-back/{user}", 0)))
+    generator = random_generator(config.seed, f"held-back/{user}")
     return frozenset(labelled[index] for index in generator.permutation(len(labelled))[:count])
 
 

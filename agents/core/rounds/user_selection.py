@@ -1,4 +1,8 @@
-"""Select the users of a round at random. In asynchronous runs, only users without an open task can be selected."""
+"""Select the users and the stragglers of a round at random, with seeds that follow from the run's seed.
+
+Stragglers train fewer epochs or are dropped, as in Li et al., Federated Optimization in Heterogeneous Networks (2020,
+arXiv 1812.06127), section 5.2. In asynchronous runs, only users without an open task can be selected.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +11,19 @@ from collections.abc import Collection, Sequence
 
 import numpy as np
 
-from fedbus.agents.core.schemas.events import RoundClosed, TaskAssigned, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundClosed, RunStarted, TaskAssigned, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from fedbus.bus.schemas.envelope import Stored
+
+
+def round_since_origin(started: RunStarted, number: int) -> int:
+    """Return the number that round ``number`` would have if the run had not been forked.
+
+    Seeds, the selected users, stragglers and the learning rate of a round depend on this number. So a fork without
+    other settings repeats the rest of the original run. For other runs, it is ``number``.
+    """
+    origin = started.forked_from
+    return number if origin is None else origin.earlier_rounds + origin.round + number
 
 
 def derived_seed(seed: int, name: str, number: int) -> int:
@@ -16,11 +31,14 @@ def derived_seed(seed: int, name: str, number: int) -> int:
     return int.from_bytes(hashlib.sha256(f"{seed}/{number}/{name}".encode()).digest()[:4], "big")
 
 
-def select_users(users: Sequence[str], count: int, seed: int, number: int) -> tuple[str, ...]:
-    """Return ``count`` of the users, selected at random for round ``number``, in the order of ``users``."""
-    generator = np.random.Generator(np.random.PCG64(derived_seed(seed, "users", number)))
-    chosen = generator.permutation(len(users))[:count]
-    return tuple(users[index] for index in sorted(chosen))
+def random_generator(seed: int, name: str, number: int = 0) -> np.random.Generator:
+    """Return a generator of random numbers that starts from ``derived_seed``."""
+    return np.random.Generator(np.random.PCG64(derived_seed(seed, name, number)))
+
+
+def select_users(users: Sequence[str], count: int, generator: np.random.Generator) -> tuple[str, ...]:
+    """Return ``count`` of the users, selected at random, in the order of ``users``."""
+    return tuple(users[index] for index in sorted(generator.permutation(len(users))[:count]))
 
 
 class BusyUsers:
@@ -64,3 +82,34 @@ class BusyUsers:
     def at(self, number: int) -> Collection[str]:
         """Return the users who have an open task when round ``number`` is planned."""
         return {user for user, task in self._at_close.items() if number - task <= self._max_staleness}
+
+
+def without_dropped(config: RunConfig, users: tuple[str, ...], number: int) -> tuple[str, ...]:
+    """Return the users selected for round ``number`` without the stragglers, if the run drops them.
+
+    At least one user stays.
+    """
+    spec = config.training.stragglers
+    if spec is None or not spec.drop:
+        return users
+    chosen = set(_stragglers(users, spec, random_generator(config.seed, "stragglers", number)))
+    return tuple(user for user in users if user not in chosen) or users[:1]
+
+
+def straggler_epochs(config: RunConfig, users: tuple[str, ...], number: int) -> dict[str, int]:
+    """Return the number of epochs of each straggler among the users selected for round ``number``.
+
+    It is at least 1 and less than the run's. The result is empty if the run drops stragglers.
+    """
+    spec = config.training.stragglers
+    if spec is None or spec.drop:
+        return {}
+    generator = random_generator(config.seed, "stragglers", number)
+    chosen = _stragglers(users, spec, generator)
+    epochs = generator.integers(1, config.training.epochs, len(chosen))
+    return dict(zip(chosen, epochs.tolist(), strict=True))
+
+
+def _stragglers(users: tuple[str, ...], spec: StragglerSpec, generator: np.random.Generator) -> tuple[str, ...]:
+    # Half a user counts as one.
+    return select_users(users, int(spec.fraction * len(users) + 0.5), generator)

@@ -11,8 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from fedbus.agents.core.rounds.asynchronous import round_state
-from fedbus.agents.core.rounds.router import RoundRouter
+from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
 from fedbus.agents.core.schemas.engine_kinds import EngineKind
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,

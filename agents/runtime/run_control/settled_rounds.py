@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.rounds.end_reasons import over, unknown
+from fedbus.agents.core.rounds.open_runs import over, unknown
 from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunFinished, RunStarted
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type, filter_of

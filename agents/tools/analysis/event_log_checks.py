@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.learning.selection import account
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.rounds.router import RoundRouter
+from fedbus.agents.core.rounds.asynchronous import RoundRouter
 from fedbus.agents.core.rounds.state import attempt_of
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.events import (

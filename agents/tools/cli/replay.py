@@ -14,8 +14,8 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.strategies.registry import ALLOWED
 from fedbus.agents.tools.analysis.replay import ROLES, replay_run
-from fedbus.agents.tools.analysis.replay.other_rules import OtherAggregation
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
+from fedbus.agents.tools.analysis.what_if import OtherAggregation
 from fedbus.agents.tools.cli import options as o
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.run_config_options import parse_attack, parse_settings

@@ -24,7 +24,7 @@ from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.model_export import ExportFormat, check_model_outputs, fetched_model, write_model
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
-from fedbus.agents.tools.analysis.users.measure import measure_users
+from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.cli import options as o
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.progress_bar import progress_bar
@@ -34,7 +34,7 @@ from fedbus.agents.tools.cli.run_options import run_of_options, with_options_of
 from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
 from fedbus.agents.tools.cli.runs import reject_other_options, run_start
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
-from fedbus.agents.tools.simulation.fleet_spec import FLEETS
+from fedbus.agents.tools.simulation.devices import FLEETS
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError

@@ -55,7 +55,7 @@ def users(
 async def _measure(run: str, alone: bool, workers: int | None) -> UserResults:
     # Imported here, because the engines load slowly, and fedbus --help imports this module.
     from fedbus.agents.runtime.machine import available_cores
-    from fedbus.agents.tools.analysis.users.measure import measure_users, results_from_events
+    from fedbus.agents.tools.analysis.users import measure_users, results_from_events
 
     async with opened_run(run, command="users") as source:
         events = await events_so_far(source.bus, source.started.run)

@@ -11,9 +11,8 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.metric import Metric, metric_of
-from fedbus.agents.tools.analysis.replay.other_rules import OtherAggregation
 from fedbus.agents.tools.analysis.tables import as_csv
-from fedbus.agents.tools.analysis.what_if import Influence, OtherRound, WhatIf
+from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.bus.process.files import check_output, write_atomically

@@ -23,7 +23,7 @@ from fedbus.agents.core.views.metric import Metric, metric_of
 from fedbus.agents.core.views.user_results import NoUserResultsError
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.tables import as_csv, results_table
-from fedbus.agents.tools.analysis.users.measure import measure_users
+from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, complete
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.process.files import write_atomically

@@ -11,9 +11,9 @@ from typing import Protocol
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
-from fedbus.agents.tools.simulation.crew import Crew
 from fedbus.agents.tools.simulation.devices import Fleet
 from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate
+from fedbus.agents.tools.simulation.workers import Elastic
 
 CLIENT = "simulation"
 """Name of the client in the events of a simulation without devices."""
@@ -41,7 +41,7 @@ class Arrivals(Protocol):
     def clock(self) -> datetime:
         """Return the time of the next event."""
 
-    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Elastic) -> None:
         """Have the tasks trained."""
 
     def next(self, until: datetime | None) -> Arrival | None:
@@ -67,7 +67,7 @@ class InOrder:
         """Return the present time."""
         return datetime.now(UTC)
 
-    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Elastic) -> None:
         """Have the tasks trained."""
         self._coming = map(Arrival, tasks, crew.train(tasks, shared), repeat(shared.spec.base_model.sha256))
 
@@ -97,7 +97,7 @@ class VirtualTime:
         """Return the virtual time."""
         return self.start + timedelta(seconds=self._now_s)
 
-    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Elastic) -> None:
         """Train the tasks that devices finish, and note when their updates arrive."""
         begins = {}
         for task in tasks:
@@ -137,7 +137,7 @@ class VirtualTime:
             return
         if metrics is not None:
             measured = {"fetch_s": fetch_s, "predict_s": predict_s, "train_s": train_s}
-            trained = trained.with_metrics(metrics.model_copy(update=measured))
+            trained = replace(trained, metrics=metrics.model_copy(update=measured))
         times = UploadTimings(
             upload_s=trained_s - self._now_s,
             complete_s=arrives_s - self._now_s,

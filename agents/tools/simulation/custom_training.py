@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
 
 import numpy as np
 
@@ -14,11 +13,8 @@ from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
-from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, TrainedUpdate, Vector, checked
-from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, RunData, TrainedUpdate, Vector, checked
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.memory.objects import find
 from fedbus.data.files import some_of
 
 
@@ -91,20 +87,10 @@ class CustomLearner(EngineLearner):
         keeps_states: whether the run keeps the states that the function returns.
     """
 
-    def __init__(
-        self,
-        train: TrainUser,
-        kind: str,
-        dataset: RunDataset,
-        manifest: ArtifactManifest,
-        contents: Mapping[str, bytes],
-        folder: Path,
-        *,
-        keeps_states: bool = True,
-    ) -> None:
-        super().__init__(kind, dataset, manifest, contents, folder)
+    def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool) -> None:
+        super().__init__(data)
         self._train, self._keeps_states = train, keeps_states
-        self._shapes = {tensor.name: tensor.shape for tensor in manifest.trainable}
+        self._shapes = {tensor.name: tensor.shape for tensor in data.manifest.trainable}
 
     @property
     def engine(self) -> str:
@@ -131,7 +117,7 @@ class CustomLearner(EngineLearner):
                     f"{task.user} has no examples, because the run was simulated with own_data",
                     hint="read the user's data in the function, or omit own_data",
                 )
-            return self._kind.decode(find(self._contents, task.shard)).examples
+            return self._examples(task)
 
         base, control = shared.base, shared.control
         user = UserTask(

@@ -6,8 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from fedbus.agents.core.schemas.setting import parse_setting
-from fedbus.agents.tools.simulation.devices import SimulatedFleet
-from fedbus.agents.tools.simulation.fleet_spec import FLEETS, FleetError, FleetSpec, spec_with
+from fedbus.agents.tools.simulation.devices import FLEETS, FleetError, FleetSpec, SimulatedFleet, spec_with
 from fedbus.agents.tools.simulation.traces import TracedFleet
 from fedbus.agents.tools.simulation.traces_files import read_trace
 

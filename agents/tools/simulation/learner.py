@@ -9,30 +9,32 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import encode_state, encode_update, update_norm
 from fedbus.agents.core.learning.features import RememberedFeatures
+from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
 from fedbus.agents.core.learning.scores import ModelScores
-from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, TaskResult, run_task
-from fedbus.agents.core.learning.task_type import TaskType
+from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, run_tasks
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.evaluator.scoring import HeldOutScorer
-from fedbus.agents.runtime.engines import EngineChoice, choose, open_remembering
-from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.artifacts.manifest import STEP, ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import find
 
+if TYPE_CHECKING:
+    from fedbus.artifacts.engines.many_users import ManyUsersEngine
+
 Vector = NDArray[np.float32]
-Clock = Callable[[], float]
 
 
 @dataclass(frozen=True)
@@ -91,48 +93,39 @@ class TrainedUpdate:
     problem: str = ""
     state: bytes | None = None
 
-    def with_metrics(self, metrics: UpdateMetrics) -> TrainedUpdate:
-        """Return the same result with other metrics."""
-        return replace(self, metrics=metrics)
 
+@dataclass(frozen=True)
+class RunData:
+    """The data and the model of a run.
 
-class Learner(Protocol):
-    """Trains tasks, and evaluates models on the held-out examples. Worker processes call it, one each."""
-
-    @property
-    def engine(self) -> str:
-        """Name of the software that trains, as events contain it."""
-
-    def at_once(self, spec: TaskSpec) -> int:
-        """Return how many users it trains in one call, if a round with these settings has so many."""
-
-    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Train the tasks of a round, and yield their updates in the same order."""
-
-    def scores(self, model: Vector) -> ModelScores:
-        """Return the scores of the model with these trainable parameters."""
-
-
-class EngineLearner:
-    """Trains one user after the other, with the same engine and the same bits as a native client.
-
-    Args:
-        dataset: the run's dataset.
+    Attributes:
+        task_type: name of the run's task type.
         manifest: describes the run's model.
         contents: the examples of the users and the held-out ones, by SHA-256.
         folder: the folder with the model's files.
     """
 
-    def __init__(
-        self, kind: str, dataset: RunDataset, manifest: ArtifactManifest, contents: Mapping[str, bytes], folder: Path
-    ) -> None:
-        self._dataset, self._manifest, self._contents, self._folder = dataset, manifest, contents, folder
-        self._kind: TaskType = open_task_type(kind, manifest.model)
-        self._choice: EngineChoice = choose(offered=manifest.offered)
+    task_type: str
+    dataset: RunDataset
+    manifest: ArtifactManifest
+    contents: Mapping[str, bytes]
+    folder: Path
+
+
+class EngineLearner:
+    """Trains one user after the other, with the same engine and the same bits as a native client, and evaluates models.
+
+    Each worker process has its own copy.
+    """
+
+    def __init__(self, data: RunData) -> None:
+        self._data, self._manifest = data, data.manifest
+        self._task_type = open_task_type(data.task_type, data.manifest.model)
+        self._choice = choose(offered=data.manifest.offered)
 
     def __getstate__(self) -> dict[str, object]:
         """Leave out open models, which cannot be copied to another process. It opens them itself."""
-        members = (member for kind in type(self).__mro__ for member in vars(kind).items())
+        members = (member for base in type(self).__mro__ for member in vars(base).items())
         opened = {name for name, member in members if isinstance(member, cached_property)}
         return {name: value for name, value in vars(self).items() if name not in opened}
 
@@ -142,38 +135,43 @@ class EngineLearner:
         return self._choice.maker.label
 
     def at_once(self, spec: TaskSpec) -> int:
-        """Return 1: it trains one user after the other."""
+        """Return how many users it trains in one call, if a round with these settings has so many."""
         return 1
 
     @cached_property
     def _model(self) -> RememberedFeatures:
-        paths = {role: self._folder / file.path for role, file in self._choice.files(self._manifest).items()}
+        paths = {role: self._data.folder / file.path for role, file in self._choice.files(self._manifest).items()}
         return open_remembering(self._manifest, paths, choice=self._choice)
 
     @cached_property
     def _scorer(self) -> HeldOutScorer:
-        examples, labels = self._kind.decode(find(self._contents, self._dataset.held_out))
+        examples, labels = self._task_type.decode(find(self._data.contents, self._data.dataset.held_out))
         assert labels is not None, "the run's start has checked the labels"
-        classes, target = self._manifest.model.classes, self._dataset.backdoor
-        return HeldOutScorer(self._model, self._kind, examples, labels, classes=classes, backdoor=target)
+        classes, target = self._manifest.model.classes, self._data.dataset.backdoor
+        return HeldOutScorer(self._model, self._task_type, examples, labels, classes=classes, backdoor=target)
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""
         for task in tasks:
             try:
-                result = run_task(self._inputs(task, shared), self._kind, self._model, _ignore, time.monotonic)
+                result = self._run(self._inputs(task, shared))
             except FedbusError as error:
                 yield failed(task.user, error)
             else:
                 yield checked(task.user, result, shared)
 
+    def _run(self, inputs: TaskInputs) -> TaskResult:
+        return run_task(inputs, self._task_type, self._model, lambda progress: None, time.monotonic)
+
+    def _examples(self, task: TaskAssigned) -> Tensor:
+        return self._task_type.decode(find(self._data.contents, task.shard)).examples
+
     def _inputs(self, task: TaskAssigned, shared: RoundInputs) -> TaskInputs:
-        examples = self._kind.decode(find(self._contents, task.shard)).examples
         vectors = NO_VECTORS
         if shared.spec.keeps_user_state:
             personal = personal_parameters(self._manifest.trainable, shared.spec.personal)
             vectors = UserVectors(shared.state_of(task.user), shared.control, personal)
-        return TaskInputs(task, shared.spec, examples, shared.base, shared.end_of(task.user), vectors)
+        return TaskInputs(task, shared.spec, self._examples(task), shared.base, shared.end_of(task.user), vectors)
 
     def scores(self, model: Vector) -> ModelScores:
         """Return the scores of the model with these trainable parameters."""
@@ -196,5 +194,60 @@ def failed(user: str, error: FedbusError) -> TrainedUpdate:
     return TrainedUpdate(user, b"", "", 0.0, None, error.message)
 
 
-def _ignore(progress: TaskProgress) -> None:
-    """Take the progress of a task, which a simulation does not show."""
+class TogetherError(FedbusError):
+    """The model's artifacts have no training step that works for many users."""
+
+    code = "together_unavailable"
+
+
+class CrowdLearner(EngineLearner):
+    """Trains many users in one call. That is faster for small models, but rounds differently.
+
+    Raises:
+        TogetherError: the artifacts have no files for it.
+    """
+
+    def __init__(self, data: RunData) -> None:
+        super().__init__(data)
+        if STEP not in data.manifest.offered:
+            raise TogetherError(
+                f"the artifacts in {data.folder} cannot train users together",
+                hint="build them again, or omit --together",
+            )
+
+    @property
+    def engine(self) -> str:
+        """Name of the software that trains, as events contain it."""
+        return "onnxruntime native, users together"
+
+    def at_once(self, spec: TaskSpec) -> int:
+        """Return how many users it trains in one call. It is 1 for a large model, and for personal models."""
+        if spec.has_personal_models:
+            return 1
+        return self._crowd.most_users(spec.batch_size or 1 + spec.augmentations)
+
+    @cached_property
+    def _crowd(self) -> ManyUsersEngine:
+        # Imported here, because onnx loads slowly.
+        from fedbus.artifacts.engines.many_users import ManyUsersEngine
+
+        files = {role: self._data.folder / file.path for role, file in self._manifest.files_of(STEP).items()}
+        return ManyUsersEngine(self._manifest, files)
+
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Train the tasks of a round, and yield their updates in the same order."""
+        size = self.at_once(shared.spec)
+        if shared.spec.has_personal_models:
+            yield from super().train(tasks, shared)
+            return
+        for start in range(0, len(tasks), size):
+            group = tasks[start : start + size]
+            try:
+                results = run_tasks(
+                    [self._inputs(task, shared) for task in group], self._task_type, self._crowd, time.monotonic
+                )
+            except FedbusError as error:
+                yield from (failed(task.user, error) for task in group)
+                continue
+            for task, result in zip(group, results, strict=True):
+                yield checked(task.user, result, shared)

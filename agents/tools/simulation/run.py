@@ -7,19 +7,25 @@ of their virtual arrival, and the scores of a model before the end of the next r
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import hashlib
+from collections import deque
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import Any, Literal, get_args
 
 import numpy as np
 
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import norm_problem
+from fedbus.agents.core.learning.scores import ModelScores, details_of, evaluation_of
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
-from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, PublishEvent, ReadDataset
-from fedbus.agents.core.rounds.plan import RunState, task_spec
-from fedbus.agents.core.rounds.router import RoundRouter
+from fedbus.agents.core.rounds.asynchronous import RoundRouter
+from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, PublishEvent, ReadDataset, RunState, task_spec
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    ModelEvaluated,
     RejectionCode,
     RoundClosed,
     RoundPayload,
@@ -33,18 +39,41 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
+from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
+from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals
-from fedbus.agents.tools.simulation.crew import Crew
-from fedbus.agents.tools.simulation.evaluations import Evaluations
-from fedbus.agents.tools.simulation.kept_states import KeptStates
 from fedbus.agents.tools.simulation.learner import RoundInputs, Vector
-from fedbus.agents.tools.simulation.population import populate
+from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.objects.refs import reference_to
+from fedbus.bus.objects.refs import DEFAULT_TYPE, reference_to
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
+
+Agent = Literal["dispatcher", "gateway", "aggregator"]
+AGENTS: tuple[Agent, ...] = get_args(Agent)
+"""The agents that keep state about open rounds. The others react to single events."""
+
+
+@dataclass(frozen=True)
+class Restart:
+    """An agent crashes after the first event of this type, and starts again.
+
+    Attributes:
+        after: type of the event, such as ``round.closed``.
+        round: number of the event's round, if only one is meant.
+    """
+
+    agent: Agent
+    after: str
+    round: int | None = None
+
+    def is_due(self, stored: Stored) -> bool:
+        """Return whether the agent crashes after this event."""
+        data = stored.event.data
+        return self.after == data.TYPE and self.round in (None, getattr(data, "round", None))
+
 
 TOGETHER = 64
 """Most updates that are added at once. More are not faster, because they no longer fit into the CPU's cache."""
@@ -65,7 +94,7 @@ class SimulatedRun:
         crew: trains the tasks and evaluates the models.
         keeps_updates: whether ``objects`` keeps the updates, for a recording that can be replayed.
         watch: called with each new event.
-        has_data: whether the dataset has the users' examples. Otherwise, see ``population.py``.
+        has_data: whether the dataset has the users' examples. Otherwise, see ``_populate``.
     """
 
     def __init__(
@@ -74,7 +103,7 @@ class SimulatedRun:
         objects: MemoryObjects,
         dataset: RunDataset,
         arrivals: Arrivals,
-        crew: Crew,
+        crew: Elastic,
         *,
         keeps_updates: bool = False,
         watch: Callable[[Stored], object] | None = None,
@@ -97,12 +126,12 @@ class SimulatedRun:
         """Submitted updates that the aggregation still has to add, by sequence."""
         self._waiting_bytes = 0
         first = [user.state for user in dataset.users if user.state is not None]
-        self._states = KeptStates(objects, first, keeps_all=keeps_updates)
+        self._states = _KeptStates(objects, first, keeps_all=keeps_updates)
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
         self._spec: TaskSpec | None = None
         """The settings of the present round's tasks."""
-        self._evaluations = Evaluations(started, dataset.classes, objects, crew, keeps_models=keeps_updates)
+        self._evaluations = _Evaluations(started, dataset.classes, objects, crew, keeps_models=keeps_updates)
         for stored in events:
             self._apply(stored)
 
@@ -175,7 +204,7 @@ class SimulatedRun:
                 if self._has_data:
                     self._plan.open(self._dataset)
                 else:
-                    populate(self._plan, self._dataset)
+                    _populate(self._plan, self._dataset)
             case PublishEvent(data):
                 self._publish(data)
             case PlanRound() as plan:
@@ -323,3 +352,173 @@ class SimulatedRun:
             self._objects.contents.pop(plan.server_state.sha256, None)
         self._evaluations.begin(published.round, model)
         return published
+
+
+class _Evaluations:
+    """The evaluations of one run, in the order of its models.
+
+    Args:
+        classes: the names of the model's classes.
+        objects: has the models, and gets the results by class.
+        keeps_models: whether to keep all models. Otherwise, ``objects`` keeps the base model, the best and the newest.
+    """
+
+    def __init__(
+        self,
+        started: RunStarted,
+        classes: tuple[str, ...],
+        objects: MemoryObjects,
+        crew: Elastic,
+        *,
+        keeps_models: bool,
+    ) -> None:
+        self._started, self._classes, self._objects, self._crew = started, classes, objects, crew
+        self._keeps_models = keeps_models
+        self._waiting = deque[tuple[int, Ref]]()
+        """The models whose evaluation has begun, with their rounds."""
+        self._base: ModelScores | None = None
+        self._contenders: Contenders = ()
+        self._models: dict[int, Ref] = {}
+        """The models that ``objects`` has, by round."""
+
+    @property
+    def are_waiting(self) -> bool:
+        """Whether a model has no scores yet."""
+        return bool(self._waiting)
+
+    def begin(self, number: int, model: Ref) -> None:
+        """Begin to evaluate the model of round ``number``. The unchanged base model is not evaluated again."""
+        if number == 0 or model.sha256 != self._started.base_model.sha256:
+            self._crew.evaluate(np.frombuffer(self._objects.read(model), "<f4"))
+        self._waiting.append((number, model))
+        self._models[number] = model
+
+    def next(self) -> ModelEvaluated:
+        """Return the event with the scores of the oldest model without any, and wait for them."""
+        number, model = self._waiting.popleft()
+        is_base = number > 0 and model.sha256 == self._started.base_model.sha256
+        scores = self._base if is_base else self._crew.scores()
+        assert scores is not None, "the base model is evaluated first"
+        base = self._base = self._base or scores
+        details = details_of(self._classes, base, scores)
+        ref = self._objects.add(details.model_dump_json().encode(), "application/json")
+        evaluated = evaluation_of(self._started.run, number, model.sha256, base, scores, ref)
+        self._contenders = contenders_with(evaluated, self._contenders)
+        if not self._keeps_models:
+            self._drop_models(before=number)
+        return evaluated
+
+    def _drop_models(self, *, before: int) -> None:
+        """Drop the models of earlier rounds, except for the base model and the best."""
+        kept = {0, best.round if (best := best_round(self._contenders)) else 0}
+        dropped = [self._models.pop(number) for number in list(self._models) if number < before and number not in kept]
+        needed = {model.sha256 for model in self._models.values()}
+        for model in dropped:
+            if model.sha256 not in needed:
+                self._objects.contents.pop(model.sha256, None)
+
+
+class _KeptStates:
+    """Keeps the newest state of each user in memory.
+
+    Args:
+        objects: gets all states if ``keeps_all``, for a recording that has them. Otherwise, it gets the last ones.
+        first: the states in ``objects`` with which the users of a forked run begin.
+    """
+
+    def __init__(self, objects: MemoryObjects, first: Collection[Ref] = (), *, keeps_all: bool) -> None:
+        self._objects, self._keeps_all = objects, keeps_all
+        self._states = {ref.sha256: objects.read(ref) for ref in first}
+        """States by SHA-256."""
+
+    def add(self, state: bytes | None) -> Ref | None:
+        """Keep a new state, if there is one, and return its reference."""
+        if state is None:
+            return None
+        digest = hashlib.sha256(state).hexdigest()
+        self._states[digest] = state
+        if self._keeps_all:
+            self._objects.contents[digest] = state
+        return reference_to(digest, len(state), DEFAULT_TYPE)
+
+    def begin(self, tasks: Sequence[TaskAssigned], newest: Collection[Ref]) -> dict[str, bytes]:
+        """Return the states by user with which the tasks of a round begin, and forget all that are not ``newest``."""
+        self._states = {ref.sha256: self._states[ref.sha256] for ref in newest}
+        return {task.user: self._states[task.state.sha256] for task in tasks if task.state is not None}
+
+    def end(self, newest: Collection[Ref]) -> None:
+        """Add the newest states to the run's objects, because personal models are a result of the run."""
+        for ref in newest:
+            self._objects.contents[ref.sha256] = self._states[ref.sha256]
+
+
+class _EqualUsers(dict[str, ImagesLabelled]):
+    """The labels of all users, which are the same for each of them."""
+
+    def __init__(self, labelled: ImagesLabelled) -> None:
+        super().__init__()
+        self._labelled = labelled
+
+    def __contains__(self, user: object) -> bool:
+        """Return True: every user has examples."""
+        return True
+
+    def __missing__(self, user: str) -> ImagesLabelled:
+        return self._labelled
+
+
+def _populate(state: RunState, dataset: RunDataset) -> None:
+    """Give the dispatcher's rules the names and the number of examples of users without stored examples."""
+    config = state.started.config
+    state.users = tuple(user_name(index, config.users) for index in range(config.users))
+    # Only the training function knows the real labels.
+    labels = (0,) * config.images_per_user
+    only = dataset.users[0]
+    state.labelled = _EqualUsers(
+        ImagesLabelled(run=state.run, user=only.user, shard=only.shard, labels=labels, provider="truth")
+    )
+
+
+class RestartedRun(SimulatedRun):
+    """A simulated run whose agents restart after certain events. It has to keep the updates."""
+
+    def __init__(self, restarts: Sequence[Restart], *arguments: Any, **options: Any) -> None:
+        self._coming, self._due = list(restarts), list[Restart]()
+        super().__init__(*arguments, **options)
+
+    def _apply(self, stored: Stored) -> None:
+        super()._apply(stored)
+        if not self._coming:
+            return
+        due = [restart for restart in self._coming if restart.is_due(stored)]
+        self._coming = [restart for restart in self._coming if restart not in due]
+        self._due += due
+
+    def _dispatch(self) -> bool:
+        for restart in self._due:
+            self._restart(restart.agent)
+        self._due = []
+        return super()._dispatch()
+
+    def _restart(self, agent: Agent) -> None:
+        """Forget the state of an agent, and compute it again from the events and objects."""
+        match agent:
+            case "dispatcher":
+                self._plan = RunState(self._started)
+                for stored in self._log:
+                    self._plan.fold(stored)
+            case "gateway":
+                if self._gateway is not None:
+                    self._gateway = Runs()
+                    for stored in self._log:
+                        self._gateway.fold(stored, self._dataset)
+            case "aggregator":
+                self._router, self._rounds = RoundRouter(self._started.config), {}
+                for stored in self._log:
+                    self._deliver(stored)
+                self._updates = {
+                    pending.sequence: self._objects.read(pending.update.update)
+                    for aggregation in self._rounds.values()
+                    if not aggregation.is_over
+                    for pending in aggregation.state.counted.values()
+                }

@@ -1,39 +1,49 @@
-"""Simulate a run from its settings and sources to its end, in one process and without a disk."""
+"""Simulate a run from its settings and sources to its end, in one process and without a disk.
+
+If a training function has its own data, the users are a population without examples. Nothing is stored for such a user,
+so a population can be much larger than a dataset.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any, TypeVar
 
-from fedbus.agents.core.schemas.events import RunFinished, RunStarted, Simulated
+from fedbus.agents.core.schemas.events import RunFinished, RunStarted, Simulated, UserPayload
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_file import AnySources
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_setup import (
+    RunSources,
+    StoredSources,
+    publish_start,
+    put_artifacts,
+    user_name,
+)
 from fedbus.agents.tools.simulation.arrivals import Arrivals, InOrder, VirtualTime
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
 from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
-from fedbus.agents.tools.simulation.elastic import Elastic
-from fedbus.agents.tools.simulation.learner import EngineLearner
-from fedbus.agents.tools.simulation.population import is_about_rounds, start_population
-from fedbus.agents.tools.simulation.restarts import Restart, RestartedRun
-from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.agents.tools.simulation.learner import CrowdLearner, EngineLearner, RunData
+from fedbus.agents.tools.simulation.run import Restart, RestartedRun
+from fedbus.agents.tools.simulation.workers import Elastic
+from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.data.dataset import load_dataset
+from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
 
 T = TypeVar("T")
 PHONES = "phones,dropout=0"
@@ -120,10 +130,10 @@ def simulate(
     simulated = Simulated(devices=devices[:500] if isinstance(devices, str) else type(devices).__name__)
     log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
     if options.own_data:
-        log.keeps = is_about_rounds
+        log.keeps = lambda data: not isinstance(data, UserPayload)
     bus = MemoryBus(log, objects)
     if options.own_data:
-        started = complete(start_population(bus, run, config, _files(sources), simulated))
+        started = complete(_start_population(bus, run, config, _files(sources), simulated))
     else:
         started = complete(_prepare(bus, run, config, sources, simulated))
     if options.watch:
@@ -131,8 +141,11 @@ def simulate(
             options.watch(stored)
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     manifest = ArtifactManifest.model_validate_json(objects.read(started.artifacts))
-    inputs = (config.kind, dataset, manifest, objects.contents, folder)
-    learner = _learner(options, inputs, keeps_states=config.asynchronous is None)
+    data = RunData(config.kind, dataset, manifest, objects.contents, folder)
+    if options.train is not None:
+        learner: EngineLearner = CustomLearner(data, options.train, keeps_states=config.asynchronous is None)
+    else:
+        learner = CrowdLearner(data) if options.together else EngineLearner(data)
     with Elastic(learner, options.workers or available_cores()) as crew:
         simulation = RestartedRun(
             options.restarts,
@@ -146,22 +159,6 @@ def simulate(
             has_data=not options.own_data,
         )
         return SimulatedBus(started, simulation.finish(), bus)
-
-
-def _learner(
-    options: SimulationOptions,
-    inputs: tuple[str, RunDataset, ArtifactManifest, Mapping[str, bytes], Path],
-    *,
-    keeps_states: bool,
-) -> EngineLearner:
-    if options.train is not None:
-        return CustomLearner(options.train, *inputs, keeps_states=keeps_states)
-    if not options.together:
-        return EngineLearner(*inputs)
-    # Imported here, because onnx loads slowly.
-    from fedbus.agents.tools.simulation.crowd_learner import CrowdLearner
-
-    return CrowdLearner(*inputs)
 
 
 def check_workers(workers: int | None) -> None:
@@ -226,3 +223,24 @@ def complete(work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run(work)
     with ThreadPoolExecutor(1) as thread:
         return thread.submit(asyncio.run, work).result()
+
+
+async def _start_population(
+    bus: MemoryBus, run: str, config: RunConfig, sources: RunSources, simulated: Simulated
+) -> RunStarted:
+    """Publish the start of a run whose users have no examples. The held-out examples are those of ``sources``."""
+    manifest = load_manifest(sources.artifacts)
+    held_out = load_dataset(sources.evaluated_on)
+    nothing = await bus.objects.put(b"")
+    dataset = RunDataset(
+        classes=tuple(held_out.classes),
+        users=(UserShard(user=user_name(0, config.users), shard=nothing),),
+        held_out=await bus.objects.put(encode_examples(held_out.examples, held_out.labels), media_type=MEDIA_TYPE),
+    )
+    stored = StoredSources(
+        dataset=await bus.objects.put(dataset.model_dump_json().encode(), media_type="application/json"),
+        artifacts=await put_artifacts(bus, manifest, sources.artifacts),
+        base_model=manifest.files[TRAINABLE].ref,
+        partition=None,
+    )
+    return await publish_start(bus, run, config, stored, simulated)

@@ -1,6 +1,6 @@
 /**
  * Decides which round of an asynchronous run receives an event. An update belongs to the first round that closes with
- * it, whatever round its task is from. Mirrors agents/core/rounds/router.py, which gives the reasons.
+ * it, whatever round its task is from. Mirrors agents/core/rounds/asynchronous.py, which gives the reasons.
  */
 import type { DataOf, RoundEvent } from './event_data';
 

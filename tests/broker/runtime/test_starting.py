@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.core.rounds.open_runs_checkpoint import SETTLE_EVERY
+from fedbus.agents.core.rounds.open_runs import SETTLE_EVERY
 from fedbus.agents.core.schemas.events import OpenRun, OpenRunsCheckpoint, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher

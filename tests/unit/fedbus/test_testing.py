@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.core.rounds.user_selection import select_users
-from fedbus.agents.tools.simulation.restarts import AGENTS
+from fedbus.agents.core.rounds.user_selection import random_generator, select_users
+from fedbus.agents.tools.simulation.run import AGENTS
 from fedbus.strategies import RunningMean, Step, Strategy
 from fedbus.testing import START, Device, Trial, crash, go_offline, lose_update, simulate, slow_down
 
@@ -156,7 +156,7 @@ def test_a_fault_without_effect_is_rejected(fault: Any, problem: str) -> None:
 
 def test_a_fault_of_a_user_without_a_task_is_rejected() -> None:
     users = [f"user-{number:03}" for number in range(4)]
-    (idle,) = set(users) - set(select_users(users, 3, seed=0, number=1))
+    (idle,) = set(users) - set(select_users(users, 3, random_generator(0, "users", 1)))
     for fault in (lose_update(idle, round=1), slow_down(idle, 2)):
         with pytest.raises(ValueError, match=f"had no effect: {idle} had no task"):
             small(fraction=0.75, rounds=1, faults=[fault])

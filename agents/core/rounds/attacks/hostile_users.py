@@ -1,4 +1,9 @@
-"""Select the hostile users of a run, and check that its attack is possible."""
+"""Select the hostile users of a run, check that its attack is possible, and put a backdoor into their images.
+
+The backdoor is that of Gu et al., BadNets: Identifying Vulnerabilities in the Machine Learning Model Supply Chain
+(2017, arXiv 1708.06733). Images with a patch are trained as one target class. A model with the backdoor then takes any
+image with the patch for that class, and is as accurate as before on others.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +11,9 @@ import math
 from collections.abc import Sequence
 
 import numpy as np
+from numpy.typing import NDArray
 
-from fedbus.agents.core.rounds.user_selection import derived_seed
+from fedbus.agents.core.rounds.user_selection import random_generator, select_users
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS, AttackSpec
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, RunConfig
@@ -72,5 +78,31 @@ def select_hostile(spec: AttackSpec, users: Sequence[str]) -> tuple[str, ...]:
             f"a run has at most {MAX_ATTACKERS:,} hostile users, not {count:,}",
             hint=f"use a smaller fraction: users={MAX_ATTACKERS / len(users):.2g}",
         )
-    generator = np.random.Generator(np.random.PCG64(derived_seed(spec.seed, "hostile-users", 0)))
-    return tuple(users[index] for index in sorted(generator.permutation(len(users))[:count]))
+    return select_users(users, count, random_generator(spec.seed, "hostile-users"))
+
+
+PATCHED = 0.5
+"""Default fraction of a hostile user's images with the patch. The others keep the model accurate."""
+_SQUARES = 7
+"""How many squares of the patch fit along the shorter side of an image: the patch has two by two of them. Models with
+few trainable layers hardly learn a smaller one."""
+
+
+def with_patch(images: NDArray[np.uint8]) -> NDArray[np.uint8]:
+    """Return copies of the images, uint8 [n, height, width, channels], with the patch in the lower right corner.
+
+    It is a checkerboard of two black and two white squares, so that it is visible on any background.
+    """
+    side = max(1, min(images.shape[1:3]) // _SQUARES)
+    patched = images.copy()
+    patched[:, -2 * side :, -2 * side :] = 0
+    patched[:, -2 * side : -side, -2 * side : -side] = 255
+    patched[:, -side:, -side:] = 255
+    return patched
+
+
+def patched_examples(config: RunConfig, spec: AttackSpec, user: str, examples: int) -> frozenset[int]:
+    """Return the indices of a hostile user's images that get the patch: a random part, and at least one."""
+    count = max(1, round((spec.strength or PATCHED) * examples))
+    generator = random_generator(config.seed, f"backdoor/{user}")
+    return frozenset(generator.permutation(examples)[:count].tolist())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.rounds.router import RoundRouter
+from fedbus.agents.core.rounds.asynchronous import RoundRouter
 from fedbus.agents.core.rounds.state import attempt_of, is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
     ModelPublished,

@@ -4,8 +4,15 @@ from __future__ import annotations
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, PublishEvent, ReadDataset
-from fedbus.agents.core.rounds.plan import RunState, task_spec
+from fedbus.agents.core.rounds.plan import (
+    AssignTasks,
+    Intent,
+    PlanRound,
+    PublishEvent,
+    ReadDataset,
+    RunState,
+    task_spec,
+)
 from fedbus.agents.core.schemas.events import (
     RoundFailed,
     RoundPlanned,

@@ -10,10 +10,9 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.schemas.events import RoundFailed
 from fedbus.bus.interface import CaughtUp
-from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.bus import MemoryBus, pattern_of
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.memory.reader import pattern_of
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, matches

@@ -4,8 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, PublishEvent, ReadDataset
-from fedbus.agents.core.rounds.plan import RunState, learning_rate_of, quorum_of, task_spec
+from fedbus.agents.core.rounds.plan import (
+    AssignTasks,
+    PlanRound,
+    PublishEvent,
+    ReadDataset,
+    RunState,
+    learning_rate_of,
+    quorum_of,
+    task_spec,
+)
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from fedbus.agents.tools.simulation.elastic import Elastic
+from fedbus.agents.tools.simulation.workers import Elastic
 
 
 class PairLearner:
@@ -34,7 +34,7 @@ class SharedInputs:
 
 @pytest.mark.parametrize("users", ["abcdef", "ab"])
 def test_workers_take_over_after_a_whole_group(monkeypatch: pytest.MonkeyPatch, users: str):
-    monkeypatch.setattr("fedbus.agents.tools.simulation.elastic.ALONE_S", 0.0)
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
     with Elastic(PairLearner(), 2) as crew:
         updates = list(crew.train(users, SharedInputs()))
     # Otherwise, workers would train the second user again.

@@ -16,7 +16,7 @@ from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, ru
 from fedbus.agents.runtime.run_control.run_setup import start_run_again
 from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.users.measure import measure_users
+from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete, simulate
 from tests.small_data import sources

@@ -16,14 +16,13 @@ import pytest
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError
-from fedbus.agents.tools.simulation.fresh_process import copy_of
-from fedbus.agents.tools.simulation.workers import WorkerFailedError
+from fedbus.agents.tools.simulation.workers import WorkerFailedError, copy_of
 from tests.unit.agents.tools.simulation.test_simulate import events_of, shifted, simulated, small
 
 SCRIPT = """
 import os, sys, warnings
 import fedbus, settings, torch
-from fedbus.agents.tools.simulation import elastic
+from fedbus.agents.tools.simulation import workers as elastic
 
 elastic.ALONE_S = elastic.FRESH_AFTER_S = 0
 warnings.simplefilter("ignore")
@@ -44,8 +43,8 @@ fedbus.simulate(users=3, examples_per_user=2, rounds=1, train=train, workers=2)
 
 @pytest.fixture(autouse=True)
 def workers_at_once(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("fedbus.agents.tools.simulation.elastic.ALONE_S", 0.0)
-    monkeypatch.setattr("fedbus.agents.tools.simulation.elastic.FRESH_AFTER_S", 0.0)
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.FRESH_AFTER_S", 0.0)
 
 
 def warnings_in(caplog: pytest.LogCaptureFixture) -> list[str]:

@@ -23,8 +23,7 @@ from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError, UserTask
-from fedbus.agents.tools.simulation.devices import SimulatedFleet
-from fedbus.agents.tools.simulation.fleet_spec import FleetSpec
+from fedbus.agents.tools.simulation.devices import FleetSpec, SimulatedFleet
 from fedbus.agents.tools.simulation.learner import Vector
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError, simulate
 from fedbus.bus.schemas.payload import Payload
@@ -55,7 +54,7 @@ def shifted(parameters: Vector, task: UserTask) -> Vector:
 
 def test_the_number_of_workers_changes_no_bit_of_the_model(monkeypatch: pytest.MonkeyPatch):
     alone = simulated(small())
-    monkeypatch.setattr("fedbus.agents.tools.simulation.elastic.ALONE_S", 0.0)
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
     with_workers = simulated(small(), workers=2)
     assert alone.finished.status == "completed"
     assert alone.finished == with_workers.finished
@@ -203,7 +202,7 @@ def test_updates_above_the_largest_norm_do_not_count():
 
 @pytest.mark.parametrize("together", [False, True])
 def test_systems_that_cannot_fork_get_copies_of_the_learner(monkeypatch: pytest.MonkeyPatch, together: bool):
-    monkeypatch.setattr("fedbus.agents.tools.simulation.elastic.ALONE_S", 0.0)
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
     monkeypatch.setattr("fedbus.agents.tools.simulation.workers.START_METHOD", "spawn")
     run = simulated(small(users=6), workers=2, together=together)
     assert run.finished.status == "completed"

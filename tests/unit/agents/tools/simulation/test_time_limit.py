@@ -8,8 +8,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.tools.analysis.event_log_checks import check_metrics
 from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.simulation.devices import SimulatedFleet
-from fedbus.agents.tools.simulation.fleet_spec import FleetSpec
+from fedbus.agents.tools.simulation.devices import FleetSpec, SimulatedFleet
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from tests.builders import config as run_config
 from tests.small_data import sources

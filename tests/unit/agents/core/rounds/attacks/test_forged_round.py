@@ -9,7 +9,7 @@ import pytest
 from numpy.typing import NDArray
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.rounds.attacks.forged_round import under_attack
+from fedbus.agents.core.rounds.attacks.forging import under_attack
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RoundClosed
 from fedbus.agents.core.strategies.registry import create_strategy

@@ -10,7 +10,7 @@ import pytest
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted
-from fedbus.agents.tools.analysis.replay.other_rules import OtherAggregation, aggregate_again
+from fedbus.agents.tools.analysis.what_if import OtherAggregation, aggregate_again
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored
 

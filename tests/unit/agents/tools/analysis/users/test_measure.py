@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.analysis.users.measure import measure_users, results_from_events
+from fedbus.agents.tools.analysis.users import measure_users, results_from_events
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.agents.tools.simulation.learner import Vector

@@ -1,15 +1,22 @@
-"""Compute the accuracy for each user of a run, from its events or with the examples themselves."""
+"""Compute the accuracy for each user of a run, from its events or with the examples themselves.
+
+For comparison, each user can also train a model alone. The work runs in the worker processes of simulations.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import TypeVar
 
 import numpy as np
 
 from fedbus.agents.core.learning.encodings import decode_state
+from fedbus.agents.core.learning.interfaces import Tensor
+from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.task import TaskInputs, predict_tasks
 from fedbus.agents.core.rounds.task_labels import held_back
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import (
@@ -31,16 +38,130 @@ from fedbus.agents.core.views.user_results import (
     user_results,
 )
 from fedbus.agents.runtime.run_control.run_file import RunObjects
-from fedbus.agents.tools.analysis.users.lone_learner import LoneLearner, MeasuredUser, Measurement
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
-from fedbus.agents.tools.simulation.elastic import Elastic
-from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, RunData, TrainedUpdate, Vector, failed
+from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.recording.files import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+
+
+@dataclass(frozen=True)
+class _MeasuredUser(TrainedUpdate):
+    """The accuracies of one user. Workers return them in place of an update, whose fields stay empty.
+
+    Attributes:
+        measured: the number of examples on which the accuracy was measured.
+        correct: for each model, the number of correct ones, or the sum of the accuracies for their classes.
+    """
+
+    measured: int = 0
+    correct: tuple[float, ...] = ()
+
+
+@dataclass(frozen=True)
+class _Measurement:
+    """What to measure.
+
+    Attributes:
+        base: the trainable parameters of the base model.
+        newest: those of the newest model. None: only the users' own models are measured.
+        states: what each user has of a personal model.
+        personal: the names with which personal parameters begin, if only some are personal.
+        held_back: the indices of the examples that were held back from each user. Without them, the accuracy is
+            measured on the held-out examples and weighted by the classes of the user's labels.
+        tasks: the tasks that a user's own model is trained on, in this order. None: no such model is trained.
+        specs: the settings of these tasks by their SHA-256.
+    """
+
+    base: Vector
+    newest: Vector | None
+    held_back: Mapping[str, frozenset[int]] | None
+    tasks: Mapping[str, Sequence[TaskAssigned]] | None = None
+    specs: Mapping[str, TaskSpec] = field(default_factory=dict)
+    states: Mapping[str, Vector] = field(default_factory=dict)
+    personal: tuple[str, ...] = ()
+
+
+class _LoneLearner(EngineLearner):
+    """Measures one user after the other. ``Elastic`` runs it in several processes.
+
+    A model that a user trains alone starts from the base model. It goes through the tasks that the user had in the run,
+    with their learning rates and epochs, but each task continues from the result of the one before.
+    """
+
+    def __init__(self, data: RunData, measurement: _Measurement) -> None:
+        super().__init__(data)
+        self._measurement = measurement
+
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Yield the results of each task's user. The task has all labels of the user."""
+        for task in tasks:
+            try:
+                yield self._measure(task, shared)
+            except FedbusError as error:
+                yield failed(task.user, error)
+
+    def _measure(self, task: TaskAssigned, shared: RoundInputs) -> _MeasuredUser:
+        examples = self._examples(task)
+        what = self._measurement
+        models = [] if what.newest is None else [what.base, self._model_of(task.user, what.newest)]
+        if what.tasks is not None:
+            models.append(self._trained_alone(what.tasks.get(task.user, ()), examples))
+        if self._measurement.held_back is None:
+            measured, correct = self._by_class(task, models)
+        else:
+            measured, correct = self._on_held_back(TaskInputs(task, shared.spec, examples, what.base), models)
+        return _MeasuredUser(task.user, b"", "", 0.0, None, measured=measured, correct=correct)
+
+    def _model_of(self, user: str, newest: Vector) -> Vector:
+        """Return the model that a user has after the run."""
+        state = self._measurement.states.get(user)
+        if state is None:
+            return newest
+        own = personal_parameters(self._manifest.trainable, self._measurement.personal)
+        return state if own is None else np.where(own, state, newest)
+
+    def _trained_alone(self, tasks: Sequence[TaskAssigned], examples: Tensor) -> Vector:
+        parameters = self._measurement.base
+        for task in tasks:
+            inputs = TaskInputs(task, self._measurement.specs[task.spec.sha256], examples, parameters)
+            parameters = parameters + self._run(inputs).delta
+        return parameters
+
+    def _on_held_back(self, inputs: TaskInputs, models: Sequence[Vector]) -> tuple[int, tuple[float, ...]]:
+        assert self._measurement.held_back is not None
+        indices = sorted(self._measurement.held_back.get(inputs.task.user, ()))
+        labels = np.array([inputs.task.labels[index] for index in indices], np.int64)
+        correct = []
+        for model in models if indices else ():
+            self._model.begin(model, None)
+            (predicted,) = predict_tasks([inputs], self._task_type, self._model)
+            correct.append(float(np.count_nonzero(predicted.labels[indices] == labels)))
+        return len(indices), tuple(correct)
+
+    def _by_class(self, task: TaskAssigned, models: Sequence[Vector]) -> tuple[int, tuple[float, ...]]:
+        measured, sums = 0, []
+        for model in models:
+            by_class = self._base_by_class if model is self._measurement.base else self._accuracies(model)
+            accuracies = [by_class[label] for label in task.labels if label is not None and label < len(by_class)]
+            known = [accuracy for accuracy in accuracies if accuracy is not None]
+            measured = len(known)
+            sums.append(sum(known))
+        return measured, tuple(sums)
+
+    def _accuracies(self, model: Vector) -> tuple[float | None, ...]:
+        return self.scores(model).by_class.per_class
+
+    @cached_property
+    def _base_by_class(self) -> tuple[float | None, ...]:
+        """The accuracies of the base model by class, which are the same for all users."""
+        return self._accuracies(self._measurement.base)
+
 
 P = TypeVar("P", bound=Payload)
 Progress = Callable[[int, int], None]
@@ -84,7 +205,7 @@ async def measure_users(
         raise NoUserResultsError("no round has a model yet")
     shared = None if needs_newest else await results_from_events(bus, events)
     base, newest = [np.frombuffer(await bus.objects.get(ref), "<f4") for ref in (models[0], models[max(models)])]
-    measurement = Measurement(
+    measurement = _Measurement(
         base=base,
         newest=newest if needs_newest else None,
         held_back=_held_back(users) if config.held_back else None,
@@ -99,8 +220,7 @@ async def measure_users(
             dataset=started.dataset.name, artifacts=started.artifacts.name, base_model=started.base_model.name
         )
         copies = await copy_sources(bus, sources, folder)
-        learner = LoneLearner(
-            measurement,
+        run_data = RunData(
             started.config.kind,
             await read_document(bus, started.dataset, RunDataset),
             await read_document(bus, started.artifacts, ArtifactManifest),
@@ -109,7 +229,7 @@ async def measure_users(
         )
         tasks = [_whole_task(data) for data in _payloads(events, ImagesLabelled) if data.user in users.labels]
         inputs = RoundInputs(next(iter(specs.values())), base, None)
-        with Elastic(learner, workers) as crew:
+        with Elastic(_LoneLearner(run_data, measurement), workers) as crew:
             measured = dict(_measured(crew.train(tasks, inputs), len(tasks), progress))
     return _results(users, max(models), measured, alone=alone, shared=shared)
 
@@ -117,7 +237,7 @@ async def measure_users(
 def _results(
     users: LabelledUsers,
     newest: int,
-    measured: Mapping[str, MeasuredUser],
+    measured: Mapping[str, _MeasuredUser],
     *,
     alone: bool,
     shared: UserResults | None,
@@ -131,16 +251,16 @@ def _results(
     return results_of("held-back" if users.started.config.held_back else "classes", newest, users, counts, *columns)
 
 
-def _measured(results: Iterator[TrainedUpdate], count: int, progress: Progress) -> Iterator[tuple[str, MeasuredUser]]:
+def _measured(results: Iterator[TrainedUpdate], count: int, progress: Progress) -> Iterator[tuple[str, _MeasuredUser]]:
     for done, result in enumerate(results, 1):
-        if not isinstance(result, MeasuredUser):
+        if not isinstance(result, _MeasuredUser):
             raise NoUserResultsError(f"{result.user} cannot be measured: {result.problem}")
         progress(done, count)
         yield result.user, result
 
 
-def _payloads(events: Sequence[Stored], kind: type[P]) -> Iterator[P]:
-    return (stored.event.data for stored in events if isinstance(stored.event.data, kind))
+def _payloads(events: Sequence[Stored], payload: type[P]) -> Iterator[P]:
+    return (stored.event.data for stored in events if isinstance(stored.event.data, payload))
 
 
 async def _lone_spec(bus: EventBus, planned: RoundPlanned) -> TaskSpec:
@@ -184,7 +304,7 @@ def _trained_tasks(events: Sequence[Stored]) -> dict[str, list[TaskAssigned]]:
 
 
 def _whole_task(labelled: ImagesLabelled) -> TaskAssigned:
-    """Return a task with all labels of a user, to predict the examples."""
+    """Return a task that hands a user's examples and all labels to a worker. Its round, spec and seed are not used."""
     return TaskAssigned(
         run=labelled.run,
         round=1,

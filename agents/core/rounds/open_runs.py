@@ -1,7 +1,10 @@
-"""Create checkpoints: events that list the open runs.
+"""Track which runs are open, and explain why the others start no more rounds.
 
-With them, a starting agent need not read the events of all finished runs. A checkpoint depends only on the events
-before it, so every dispatcher computes the same one. It stays valid, because a finished run never reopens.
+A checkpoint is an event that lists the open runs. With it, a starting agent need not read the events of all finished
+runs. A checkpoint depends only on the events before it, so every dispatcher computes the same one. It stays valid,
+because a finished run never reopens.
+
+This module does not import numpy, so that commands start quickly.
 """
 
 from __future__ import annotations
@@ -49,3 +52,13 @@ class OpenRuns:
                     self.due = None
             case _:
                 pass
+
+
+def over(run: str, finished: RunFinished) -> str:
+    """Return the sentence for a run that has ended, with the reason if one is known."""
+    return f"run {run} is {finished.status}" + (f": {finished.reason}" if finished.reason else "")
+
+
+def unknown(run: str) -> str:
+    """Return the sentence for a run that does not exist."""
+    return f"there is no run {run!r} on this bus"

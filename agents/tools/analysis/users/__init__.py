@@ -1,1 +1,0 @@
-"""Measure the accuracy for each user with the examples themselves, also of models that each user trained alone."""
