@@ -69,6 +69,7 @@ docs: setup-dev  ## Write anew what of the documentation follows from the code.
 	@$(PY) docs/draw_architecture.py
 	@$(PY) docs/write_protocol.py
 	@$(PY) docs/write_reference.py
+	@$(PY) docs/write_typescript.py
 	@$(PY) docs/list_decisions.py
 	@$(PY) -m fedbus.agents.core.schemas
 

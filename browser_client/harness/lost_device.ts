@@ -1,9 +1,9 @@
 /** Simulates the loss of the GPU during a task. */
+import type { ObjectStore } from '../src/objects/store';
+import type { Task } from '../src/schemas/generated/protocol';
 import { engines } from '../src/training/choice';
 import { TaskRunner } from '../src/training/runner';
 import type { TrainerEvent } from '../src/training/trainer';
-import type { ObjectStore } from '../src/objects/store';
-import type { Task } from '../src/schemas/protocol';
 
 /**
  * Run a task with `ort-webgpu` as the page does, and destroy every GPU device after the first step on it. Return the

@@ -1,20 +1,20 @@
 /**
  * Runs the client's modules for browser tests: whole tasks with a record of their batches, or repeated single steps.
  */
-import { countBuffers } from './buffers';
-import { loseDevice } from './lost_device';
-import { findCpuNodes } from './placement';
 import { sha256Hex } from '../src/objects/digest';
 import { deviceResults } from '../src/objects/results';
 import { ObjectStore } from '../src/objects/store';
+import { parseJson } from '../src/schemas/checks';
+import { type Ref, type Task, TaskSpec } from '../src/schemas/generated/protocol';
 import { choose, engines } from '../src/training/choice';
 import type { Engine } from '../src/training/engine';
 import { FrozenLayers, nameLayers } from '../src/training/frozen_layers';
 import { kindOf } from '../src/training/kind';
 import { filesOf, offered, parseManifest } from '../src/training/manifest';
 import { runTask } from '../src/training/task';
-import { parseJson } from '../src/schemas/checks';
-import { type Ref, type Task, type TaskSpec, taskSpec } from '../src/schemas/protocol';
+import { countBuffers } from './buffers';
+import { loseDevice } from './lost_device';
+import { findCpuNodes } from './placement';
 
 export interface HarnessCommand {
   /** Tasks to run in turn with one engine, which is kept while the artifacts stay the same. */
@@ -74,7 +74,7 @@ const buffers = countBuffers();
 const folder = new URL('../', self.location.href).href;
 const objects = new ObjectStore(`${folder}objects/`, null);
 const json = async (ref: Ref): Promise<string> => new TextDecoder().decode(await objects.get(ref));
-const specOf = async (task: Task): Promise<TaskSpec> => parseJson(await json(task.spec), taskSpec, 'spec');
+const specOf = async (task: Task): Promise<TaskSpec> => parseJson(await json(task.spec), TaskSpec, 'spec');
 
 interface OpenEngine {
   readonly artifacts: string;

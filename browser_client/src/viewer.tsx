@@ -4,10 +4,10 @@ import { App } from './dashboard/app';
 import { Model } from './dashboard/model';
 import { hrefOf, parseRoute, runsOf } from './dashboard/route';
 import { hasSweep, openSweptRun, ServedSweep } from './dashboard/served_sweep';
-import './dashboard/style.css';
 import { fromBase64, readRecording } from './runs/recording_file';
-import { type UserSummary, userSummary } from './runs/user_summary';
 import { parseJson } from './schemas/checks';
+import { UserSummary } from './schemas/generated/results';
+import './dashboard/style.css';
 
 const root = document.getElementById('app')!;
 const model: Model = new Model(null, () => {
@@ -19,8 +19,7 @@ const model: Model = new Model(null, () => {
 function measuredUsers(): UserSummary | undefined {
   const script = document.querySelector('script[type="application/fedbus-users"]');
   if (script === null) return undefined;
-  const json = new TextDecoder().decode(fromBase64(script.textContent!.trim()));
-  return parseJson(json, userSummary, 'the accuracy for each user');
+  return parseJson(fromBase64(script.textContent!.trim()), UserSummary, 'the accuracy for each user');
 }
 
 async function showEmbeddedRuns(): Promise<void> {

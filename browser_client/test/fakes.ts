@@ -1,7 +1,7 @@
 /** Fakes of the WebSocket, the clock, Cache Storage and Web Locks, which the tests control. */
 import { Connection, type ConnectionOptions, type Socket } from '../src/gateway/connection';
 import { type CacheStore, type Locks, ObjectCache } from '../src/objects/cache';
-import type { ClientMessage, ServerMessage } from '../src/schemas/protocol';
+import type { ClientMessage, ServerMessage } from '../src/schemas/generated/protocol';
 
 export class FakeSocket implements Socket {
   binaryType: BinaryType = 'blob';

@@ -54,7 +54,7 @@ async def test_the_browser_prepares_images_as_data_prepare_does(
         ):
             image = ImageFormat.model_validate({"size": side, "channels": channels})
             prepared = read_image(io.BytesIO(photo), image, resizing)
-            steps = {"shortestEdge": resizing.shortest_edge, "whole": None}
+            steps = {"shortest_edge": resizing.shortest_edge, "whole": None}
             target = {"height": image.height, "width": image.width, "channels": channels, "resizing": steps}
             pixels = await page.evaluate(f"target => window.squared('/objects/{digest}', target)", target)
             difference = np.abs(np.reshape(pixels, prepared.shape) - prepared.astype(float)).mean()

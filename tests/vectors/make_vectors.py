@@ -46,7 +46,7 @@ from fedbus.artifacts.engines.ort_training import with_learning_rate
 from fedbus.artifacts.normalisation import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref
 from tests.vectors.local_steps import local_step_cases
-from tests.vectors.run_views import engine_cases, view_cases
+from tests.vectors.run_views import view_cases
 from tests.vectors.table_rows import table_cases
 from tests.vectors.tasks import task_cases
 from tests.vectors.token_ids import token_cases
@@ -81,7 +81,6 @@ def all_vectors() -> dict[str, object]:
         "protocol": protocol_samples(),
         "speed": {"products": base64.b64encode(products_model()).decode()},
         "run_views": view_cases(),
-        "engine_kinds": engine_cases(),
         "tasks": task_cases(),
         "local_steps": local_step_cases(),
         "tables": table_cases(),

@@ -14,7 +14,6 @@ from datetime import UTC, timedelta
 from typing import Any
 
 from fedbus.agents.core.rounds.state import attempt_of
-from fedbus.agents.core.schemas.engine_kinds import kind_of
 from fedbus.agents.core.schemas.events import (
     DroppedImage,
     ModelEvaluated,
@@ -459,16 +458,6 @@ def quantities() -> dict[str, Any]:
         case.add(evaluated(number, r2).model_copy(update={"updated": score}))
         case.look()
     return case.json("a run that estimates a quantity")
-
-
-def engine_cases() -> list[dict[str, str]]:
-    """Return current, old and unknown names of engines, with their type."""
-    names = (
-        *(WEB, "onnxruntime-web 1.19.2 wasm, 2 threads", "onnxruntime-web", "onnxruntime-web/1.30 webgpu"),
-        *(NATIVE, "onnxruntime-training/1.19.2, 1 thread", "synthetic native", "native", "torch/2.1 native"),
-        *("any browser", "test", "", "nativelike 1", "constructor"),
-    )
-    return [{"engine": name, "kind": kind_of(name)} for name in names]
 
 
 def view_cases() -> list[dict[str, Any]]:

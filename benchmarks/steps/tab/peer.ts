@@ -1,6 +1,6 @@
 /** Helpers for the modules in peers/: read the artifacts' weights, and prepare targets and attention masks. */
+import type { Manifest } from '../../../browser_client/src/schemas/generated/manifest';
 import type { EngineFiles, EngineMaker } from '../../../browser_client/src/training/engine';
-import type { Manifest } from '../../../browser_client/src/training/manifest';
 import { softTargets } from '../../../browser_client/src/training/soft_targets';
 import type { ModelSpec } from './models';
 

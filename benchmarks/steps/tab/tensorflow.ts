@@ -1,10 +1,11 @@
 /** Train with TensorFlow.js as its documentation recommends, with variables and `minimize`. */
 import * as tf from '@tensorflow/tfjs-core';
 import '@tensorflow/tfjs-core/dist/register_all_gradients';
+import type { Manifest } from '../../../browser_client/src/schemas/generated/manifest';
 import type { Engine, EngineFiles } from '../../../browser_client/src/training/engine';
-import { inputShape, type Manifest } from '../../../browser_client/src/training/manifest';
+import { inputShape } from '../../../browser_client/src/training/manifest';
 import { type Library, type ModelSpec, outputs } from './models';
-import { causalMask, specOf, frozenOf, joined, targetsOf, trainedOf, type Weight } from './peer';
+import { causalMask, frozenOf, joined, specOf, targetsOf, trainedOf, type Weight } from './peer';
 
 const LIBRARY: Library<tf.Tensor> = {
   add: tf.add,

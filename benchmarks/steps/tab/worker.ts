@@ -1,7 +1,8 @@
 /** Measure training steps of one engine of the browser client, or of another library behind the same interface. */
+import type { Manifest } from '../../../browser_client/src/schemas/generated/manifest';
 import { choose, engines } from '../../../browser_client/src/training/choice';
 import type { Engine } from '../../../browser_client/src/training/engine';
-import { filesOf, type Manifest, offered, parseManifest } from '../../../browser_client/src/training/manifest';
+import { filesOf, offered, parseManifest } from '../../../browser_client/src/training/manifest';
 import { moduleName } from '../../../browser_client/src/training/module_name';
 import type { PeerMaker } from './peer';
 

@@ -1,15 +1,15 @@
 /** Preact contexts and hooks that give components the model and data that loads asynchronously. */
 import { createContext } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
-import { type Details, parseDetails } from '../runs/details';
+import { type ClassResults, parseDetails } from '../runs/details';
 import type { RunStart } from '../runs/settings_table';
-import { type Manifest, parseManifest } from '../training/manifest';
-import { optional, parseJson, record } from '../schemas/checks';
-import type { Ref } from '../schemas/protocol';
+import { optional, parseJson } from '../schemas/checks';
+import type { Manifest } from '../schemas/generated/manifest';
+import { RunDataset, Scaling, TableSchema } from '../schemas/generated/tables';
+import { parseManifest } from '../training/manifest';
 import { type Loadable, LOADING, NOTHING, startLoading } from './loadable';
 import type { Model, OpenRun } from './model';
-import { tableSchema } from '../tables/schema';
-import { scaling, type TableOrigin, UNKNOWN_ORIGIN } from './units';
+import { type TableOrigin, UNKNOWN_ORIGIN } from './units';
 
 export const ModelContext = createContext<Model | null>(null);
 
@@ -50,17 +50,14 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T | null>, 
   return keepsPrevious ? { ...loaded, isLoading: true } : LOADING;
 }
 
-const decode = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
-
 /** Load the results by class of the latest evaluation. While they are loading, those of the previous one are returned. */
-export function useDetails(run: OpenRun): Loadable<Details> {
-  const evaluated = run.playback.latest('model.evaluated');
-  const ref = evaluated && (JSON.parse(evaluated.json) as { data: { details: Ref } }).data.details;
+export function useDetails(run: OpenRun): Loadable<ClassResults> {
+  const ref = run.playback.latestData('fedbus.model.evaluated')?.details;
   return useLoaded(
     ref?.sha256 ?? null,
     async () => {
       const bytes = await run.object(ref!);
-      return bytes && parseDetails(decode(bytes));
+      return bytes && parseDetails(bytes);
     },
     true,
   );
@@ -72,26 +69,24 @@ export function runStartOf(run: OpenRun): RunStart | null {
   return started === undefined ? null : (JSON.parse(started.json) as { data: RunStart }).data;
 }
 
-const origin = record({ scaling: optional(scaling), table: optional(tableSchema) });
-
 /** Load how a run's examples were made from the rows of a table. With `name` null, nothing is loaded. */
 export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
   const model = useModel();
   return useLoaded(name, async () => {
     const run = model.run(name!);
     if (run.feed !== null) {
-      const [known, schema] = await Promise.all([
-        model.api!.get(`runs/${name}/standardisation`, optional(scaling)),
-        model.api!.get(`runs/${name}/schema`, optional(tableSchema)),
+      const [scaling, schema] = await Promise.all([
+        model.api!.get(`runs/${name}/standardisation`, optional(Scaling)),
+        model.api!.get(`runs/${name}/schema`, optional(TableSchema)),
       ]);
-      return { scaling: known, schema };
+      return { scaling, schema };
     }
     // In a recording, both are part of the dataset's description, which may have been left out.
     const start = runStartOf(run);
     const bytes = start && (await run.object(start.dataset));
     if (bytes === null) return UNKNOWN_ORIGIN;
-    const { scaling: known, table } = parseJson(decode(bytes), origin, 'dataset');
-    return { scaling: known, schema: table };
+    const { scaling, table } = parseJson(bytes, RunDataset, 'dataset');
+    return { scaling, schema: table };
   });
 }
 
@@ -100,6 +95,6 @@ export function useManifest(run: OpenRun): Loadable<Manifest> {
   const ref = runStartOf(run)?.artifacts ?? null;
   return useLoaded(ref?.sha256 ?? null, async () => {
     const bytes = await run.object(ref!);
-    return bytes && parseManifest(decode(bytes));
+    return bytes && parseManifest(bytes);
   });
 }

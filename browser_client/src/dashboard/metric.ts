@@ -2,8 +2,8 @@
  * The metric by which the models of a run are compared: accuracy, or R² if they estimate a quantity. `Score.accuracy`
  * holds its value in both cases. Mirrors agents/core/views/metric.py.
  */
-import { DEFAULT_KIND, REGRESSION } from '../runs/run_view';
-import type { Score } from '../runs/event_data';
+import { DEFAULT_KIND, REGRESSION } from '../schemas/generated/constants';
+import type { Score } from '../schemas/generated/events';
 import { NONE, percent, signedPoints, toSignificant } from './format';
 
 export interface Metric {
@@ -37,26 +37,25 @@ const R2: Metric = {
 };
 
 /** Return the metric of a task type. */
-export const metricOf = (kind: string | null): Metric => (kind === REGRESSION ? R2 : ACCURACY);
+export const metricOf = (kind: string): Metric => (kind === REGRESSION ? R2 : ACCURACY);
 
 /** Return the noun for the examples of a task type. */
-export const thingsOf = (kind: string | null): string =>
-  (kind ?? DEFAULT_KIND) === DEFAULT_KIND ? 'images' : 'examples';
+export const thingsOf = (kind: string): string => (kind === DEFAULT_KIND ? 'images' : 'examples');
 
 /** Format a score without knowing the task type: "74.2%" or "R² 0.742". */
 export function scoreText({ accuracy, mean_absolute_error }: Score): string {
-  return mean_absolute_error === undefined ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;
+  return mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;
 }
 
 /** Return the name of the metric that several runs share, or "score" if they have different ones. */
-export function sharedName(kinds: readonly (string | null)[]): string {
+export function sharedName(kinds: readonly string[]): string {
   const names = new Set(kinds.map((kind) => metricOf(kind).name));
   return names.size > 1 ? 'score' : (([...names][0] ?? ACCURACY.name) as string);
 }
 
 /** Format a value on an axis that several runs share. If they have different metrics, it has no unit. */
-export const sharedText = (kinds: readonly (string | null)[]): Metric['text'] =>
-  new Set(kinds.map(metricOf)).size > 1 ? plain : metricOf(kinds[0] ?? null).text;
+export const sharedText = (kinds: readonly string[]): Metric['text'] =>
+  new Set(kinds.map(metricOf)).size > 1 ? plain : metricOf(kinds[0] ?? DEFAULT_KIND).text;
 
 /** Format a mean absolute error. */
 export const errorText = (error: number | null | undefined): string =>

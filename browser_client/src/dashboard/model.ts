@@ -2,20 +2,21 @@
 import type { FunctionComponent } from 'preact';
 import { type ClientLine, GatewayApi, GatewayError, type Me, REFUSED, type RunLine } from '../gateway/api';
 import { feedsInTurn, RunFeed } from '../gateway/feed';
-import type { Participation } from '../tab/participation';
 import { openObjectCache } from '../objects/cache';
 import { ObjectStore } from '../objects/store';
 import { Playback } from '../runs/playback';
 import { readRecording, type RecordedRun } from '../runs/recording_file';
-import type { UserSummary } from '../runs/user_summary';
 import { CheckError } from '../schemas/checks';
-import type { Ref } from '../schemas/protocol';
+import { ROLES } from '../schemas/generated/constants';
+import type { Ref } from '../schemas/generated/protocol';
+import type { UserSummary } from '../schemas/generated/results';
+import type { Participation } from '../tab/participation';
 import { moveFocus } from './focus';
 import { runsToForget } from './forget_runs';
 import { OwnData } from './own/examples';
+import { hrefOf, parseRoute, type Route, runOf, runsOf } from './route';
 import type { ServedSweep } from './served_sweep';
 import { DataUpload } from './uploads';
-import { hrefOf, parseRoute, type Route, runOf, runsOf } from './route';
 
 /** Milliseconds between requests for the gateway's state and list of runs. */
 const REFRESH_MS = 3_000;
@@ -185,8 +186,7 @@ export class Model {
 
   /** Return true if the token has this role or a higher one. */
   hasRole(role: Me['role']): boolean {
-    const roles: readonly Me['role'][] = ['watch', 'train', 'admin'];
-    return this.me !== null && roles.indexOf(this.me.role) >= roles.indexOf(role);
+    return this.me !== null && ROLES.indexOf(this.me.role) >= ROLES.indexOf(role);
   }
 
   /** Send a request to the gateway, then refresh the list of runs. The caller has to show a GatewayError. */

@@ -1,6 +1,7 @@
 /** Follow the preparation of uploaded data, and change how they are read. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { type DataState, dataState, type DataSummary, dataSummary, type Options } from '../gateway/data';
+import { type DataState, dataState, type Options } from '../gateway/data';
+import { DataSummary } from '../schemas/generated/uploads';
 import { messageOf } from '../training/engine';
 import { useModel } from './context';
 import { isLost } from './loadable';
@@ -60,7 +61,7 @@ export function usePreparedData(id: string): PreparedData {
     const load = async (): Promise<void> => {
       const ordered = orders.current;
       const next = await api.get(`data/${id}`, dataState);
-      const found = next.is_prepared && !isSummaryLoaded ? await api.get(`data/${id}/summary`, dataSummary) : null;
+      const found = next.is_prepared && !isSummaryLoaded ? await api.get(`data/${id}/summary`, DataSummary) : null;
       // An answer with the options before the latest change would undo it.
       if (!isCurrent || ordered !== orders.current) return;
       setState(next);

@@ -1,5 +1,6 @@
 /** The options to correct how uploaded data are read. */
-import type { DataSummary, Options } from '../gateway/data';
+import type { Options } from '../gateway/data';
+import { type DataSummary, NOT_WANTED, SMALL } from '../schemas/generated/uploads';
 
 export interface OptionField {
   /** Name of the option in the gateway. */
@@ -18,8 +19,6 @@ export interface OptionField {
 
 export const same = (names: readonly string[]): readonly (readonly [string, string])[] =>
   names.map((name) => [name, name]);
-/** The gateway's reason for a column that the option `without` names. */
-const NOT_WANTED = 'not wanted';
 const AUTOMATIC = ['', 'automatic'] as const;
 
 /** Levels of folders whose names can be the classes of images or texts. */
@@ -29,9 +28,6 @@ const LEVELS = [
   ['3', 'one level deeper'],
   ['1+2', 'the outer folders with those in them'],
 ] as const;
-
-/** Name of the small model that the gateway builds for photos. */
-export const SMALL = 'small';
 
 /** Texts of values, by the name of their option. Other values are shown as they are. */
 const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {

@@ -1,7 +1,7 @@
 /** Shows texts that are known only as token ids. The run's tokenizer has their words. */
 import { useMemo } from 'preact/hooks';
+import type { Ref } from '../schemas/generated/protocol';
 import type { Exhibit } from '../training/kind';
-import type { Ref } from '../schemas/protocol';
 import { useLoaded, useModel } from './context';
 import { parseTokenizer } from './tokenizer';
 

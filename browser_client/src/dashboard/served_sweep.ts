@@ -1,7 +1,7 @@
 /** The sweep whose folder serves the dashboard, as `fedbus sweep --dashboard` does. */
 import { readRecording } from '../runs/recording_file';
-import { type SweepState, sweepState } from '../runs/sweep_state';
 import { CheckError, parseJson } from '../schemas/checks';
+import { SweepState } from '../schemas/generated/results';
 import type { Model } from './model';
 
 /** Milliseconds between requests. `fedbus sweep` writes the state as often. */
@@ -35,7 +35,7 @@ export class ServedSweep {
       try {
         const response = await fetch('sweep.json');
         if (!response.ok) throw new CheckError('the sweep has not begun');
-        const state = parseJson(await response.text(), sweepState, 'sweep');
+        const state = parseJson(await response.text(), SweepState, 'sweep');
         // The last state may have arrived in the meantime.
         if (this.hasEnded) return;
         this.state = state;
@@ -58,7 +58,7 @@ export class ServedSweep {
         const response = await fetch('end');
         failures = 0;
         if (response.status === 204) continue;
-        if (response.ok) this.state = parseJson(await response.text(), sweepState, 'sweep');
+        if (response.ok) this.state = parseJson(await response.text(), SweepState, 'sweep');
         break;
       } catch {
         failures += 1;

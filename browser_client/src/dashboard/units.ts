@@ -1,11 +1,8 @@
 /** Show vectors as the rows of the table that they were made from: numbers, dates and words in the original columns. */
-import { type Checked, list, optional, real, record, text } from '../schemas/checks';
-import { type Column, MS_PER_DAY, type TableSchema, timeOf, widthOf } from '../tables/schema';
+import type { Scaling, TableSchema } from '../schemas/generated/tables';
+import { type Column, widthOf } from '../tables/encode';
+import { MS_PER_DAY, timeOf } from '../tables/notation';
 import { NONE } from './format';
-
-/** Mean and deviation of each value before a run's examples were standardised, as in data/standardisation.py. */
-export const scaling = record({ mean: list(real), deviation: list(real), columns: optional(list(text())) });
-export type Scaling = Checked<typeof scaling>;
 
 /** How a run's examples were made from a table. Each part is null if it is unknown. */
 export interface TableOrigin {
@@ -40,7 +37,7 @@ export function shownColumns(size: number, { schema, scaling }: TableOrigin): re
   const widths = schema?.columns.map(widthOf) ?? [];
   if (schema === null || widths.reduce((sum, width) => sum + width, 0) !== size) {
     return Array.from({ length: size }, (_, at) => ({
-      name: units?.columns?.[at] ?? `value ${at + 1}`,
+      name: units?.columns[at] ?? `value ${at + 1}`,
       format: (values) => String(original(values, at).value),
     }));
   }

@@ -1,5 +1,5 @@
 /** Upload the files that a person has chosen for a run. The upload continues while another view is shown. */
-import { GatewayError, type GatewayApi } from '../gateway/api';
+import { type GatewayApi, GatewayError } from '../gateway/api';
 import { dataState, uploadBodies } from '../gateway/data';
 import { withRetries } from '../objects/retry';
 import { record } from '../schemas/checks';

@@ -13,8 +13,10 @@ import {
   real,
   record,
   text,
+  withDefault,
 } from '../schemas/checks';
-import { NAME } from '../schemas/protocol';
+import { DEFAULT_KIND, NAME, ROLES } from '../schemas/generated/constants';
+import { RUN_STATUSES } from '../schemas/generated/events';
 
 /** Milliseconds until a query fails, so that the page soon shows that the gateway does not respond. */
 const QUERY_TIMEOUT_MS = 5_000;
@@ -22,8 +24,7 @@ const QUERY_TIMEOUT_MS = 5_000;
 const COMMAND_TIMEOUT_MS = 120_000;
 
 const me = record({
-  /** Role of the token. Each role includes the ones before it. */
-  role: literal('watch', 'train', 'admin'),
+  role: literal(...ROLES),
   /** True if administrators may start and end runs through this gateway. */
   steers: flag,
   version: text(),
@@ -33,14 +34,14 @@ export type Me = Checked<typeof me>;
 const runLine = record({
   run: text(NAME),
   /** `over` is accepted for compatibility. Current gateways do not send it. */
-  status: literal('waiting', 'labelling', 'running', 'completed', 'failed', 'cancelled', 'over'),
+  status: literal(...RUN_STATUSES, 'over'),
   rounds: integer(1),
   users: integer(1),
   /** Newest round with an evaluated model. After the run has ended, the number of rounds with a model. */
   models: integer(0),
   started_at: text(),
   /** The task type. Older gateways do not send it. For `regression`, each accuracy is R². */
-  kind: optional(text()),
+  kind: withDefault(text(), DEFAULT_KIND),
   /** Accuracy of the latest evaluated model, from 0 to 1. `base_accuracy` is that of the base model. */
   accuracy: optional(real),
   base_accuracy: optional(real),

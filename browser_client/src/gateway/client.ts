@@ -2,20 +2,20 @@
  * The client's state machine: requests tasks, has them trained, uploads the updates, and resumes after a lost
  * connection.
  */
-import type { Connection, ConnectionOptions, ConnectionState } from './connection';
-import {
-  type Assignment,
-  MAX_REASON,
-  NO_FAULT,
-  type Ref,
-  type ServerMessage,
-  type Task,
-  type TaskSpec,
-  type Welcome,
-} from '../schemas/protocol';
+import { DEFAULT_KIND, ERROR_CODES, MAX_REASON, NO_FAULT } from '../schemas/generated/constants';
+import type {
+  Assignment,
+  Ref,
+  ServerMessage,
+  Task,
+  TaskSpec,
+  UploadRejected,
+  Welcome,
+} from '../schemas/generated/protocol';
 import type { Exhibit } from '../training/kind';
 import type { TaskProgress } from '../training/task';
 import type { Trainer, TrainerEvent } from '../training/trainer';
+import type { Connection, ConnectionOptions, ConnectionState } from './connection';
 import { Upload } from './upload';
 
 /** Tasks that wait or train: one trains while the data of the next is downloaded. */
@@ -30,8 +30,10 @@ const MAX_TASKS = 4;
  * them.
  */
 const MAX_CONSECUTIVE_FAILURES = 3;
+/** A code of the message `error`. The connection also reports its close reason `replaced` as one. */
+type ErrorCode = (typeof ERROR_CODES)[number] | 'replaced';
 /** Gateway errors that would recur after reconnecting with the same settings. */
-const FINAL_CODES = ['token', 'role', 'name_taken', 'version', 'replaced'];
+const FINAL_CODES: readonly string[] = ['token', 'role', 'name_taken', 'version', 'replaced'] satisfies ErrorCode[];
 
 /** A task that this client has leased, and its state. */
 export interface ActiveTask {
@@ -45,8 +47,8 @@ export interface ActiveTask {
   classes: readonly string[];
   /** Whether the task trains on all labelled examples, or only on the misclassified ones. */
   select: TaskSpec['select'];
-  /** The task type. Null means image classification. */
-  kind: string | null;
+  /** The task type. */
+  kind: string;
   /** The predicted class of each example. */
   predictions: readonly number[];
   /** True if the task trains on the person's own images. The gateway then receives neither losses nor predictions. */
@@ -206,7 +208,7 @@ export class Client {
     this.#proceed();
   }
 
-  #onRejected({ lease, code, reason }: Extract<ServerMessage, { type: 'upload.rejected' }>): void {
+  #onRejected({ lease, code, reason }: UploadRejected): void {
     const wasActive = this.#tasks.delete(lease);
     if (NO_FAULT.includes(code)) return;
     if (wasActive) this.view.rejected += 1;
@@ -231,7 +233,7 @@ export class Client {
       tokenizer: null,
       classes: [],
       select: 'mismatched',
-      kind: null,
+      kind: DEFAULT_KIND,
       predictions: [],
       own: false,
       progress: null,

@@ -1,12 +1,7 @@
 /** The WebSocket connection to the gateway: handshake, heartbeats, and reconnection after a failure. */
-import { CheckError } from '../schemas/checks';
-import {
-  type ClientMessage,
-  parseServerMessage,
-  PROTOCOL_VERSION,
-  type ServerMessage,
-  type Welcome,
-} from '../schemas/protocol';
+import { CheckError, parseJson } from '../schemas/checks';
+import { PROTOCOL_VERSION, REPLACED, SILENT_HEARTBEATS } from '../schemas/generated/constants';
+import { type ClientMessage, ServerMessage, type Welcome } from '../schemas/generated/protocol';
 import type { UploadChannel } from './upload';
 
 /** Milliseconds for opening the WebSocket and receiving the gateway's `welcome`. */
@@ -15,10 +10,6 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
 const FIRST_DELAY_MS = 500;
 /** Limit of this doubling, in milliseconds, so that clients return soon after a long outage of the gateway. */
 const MAX_DELAY_MS = 30_000;
-/** Heartbeat intervals without a message after which the connection counts as lost. */
-const SILENT_HEARTBEATS = 3;
-/** WebSocket close code: a newer connection uses the same client name. */
-const REPLACED = 4001;
 /** HTTP status of the gateway's answer to a plain HTTP request for its WebSocket path. */
 const UPGRADE_REQUIRED = 426;
 const NO_UPGRADES =
@@ -160,7 +151,7 @@ export class Connection implements UploadChannel {
     this.#lastReceived = this.#now();
     let message: ServerMessage;
     try {
-      message = parseServerMessage(String(data));
+      message = parseJson(String(data), ServerMessage, 'message');
     } catch (error) {
       if (!(error instanceof CheckError)) throw error;
       this.options.onMessage({

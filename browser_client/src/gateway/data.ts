@@ -8,23 +8,10 @@ import {
   literal,
   named,
   optional,
-  real,
   record,
   text,
 } from '../schemas/checks';
-import { imageSize } from '../schemas/image_size';
-
-const problem = record({
-  code: text(),
-  message: text(),
-  hint: text(),
-  /** If the data can be read in several ways: the option that decides, and its values as far as known. */
-  option: text(),
-  choices: list(text()),
-  /** If there is no model: the command that builds one in a terminal. */
-  command: text(),
-});
-export type DataProblem = Checked<typeof problem>;
+import { DataProblem } from '../schemas/generated/uploads';
 
 /** Options to read the data, by name. Lists are names of columns. */
 export type OptionValue = string | number | boolean | readonly string[];
@@ -50,7 +37,7 @@ export const dataState = record({
   done: integer(0),
   total: optional(integer(0)),
   is_prepared: flag,
-  problem: optional(problem),
+  problem: optional(DataProblem),
   /** The model that was built for the data. */
   model: optional(record({ name: text(), reason: text(), parameters: integer(0) })),
 });
@@ -64,36 +51,6 @@ export const dataList = record({
   entries: list(dataState),
 });
 export type DataList = Checked<typeof dataList>;
-
-/** What the gateway has understood of prepared data. See agents/runtime/run_control/data_summary.py. */
-export const dataSummary = record({
-  name: text(),
-  kind: literal('images', 'vectors', 'windows', 'texts'),
-  form: text(),
-  examples: integer(0),
-  held_out: integer(0),
-  owners: integer(0),
-  label: text(),
-  classes: list(record({ name: text(), users: integer(0), held_out: integer(0) })),
-  class_count: integer(0),
-  quantity: optional(record({ low: real, high: real, bars: list(integer(0)) })),
-  columns: list(record({ name: text(), type: text(), content: text() })),
-  left_out: list(record({ name: text(), reason: text() })),
-  user: text(),
-  decimal: text(),
-  source_columns: list(text()),
-  skipped: list(record({ source: text(), reason: text() })),
-  skipped_count: integer(0),
-  notes: list(text()),
-  labels: list(text()),
-  header: list(text()),
-  rows: list(list(text())),
-  texts: list(text()),
-  images: optional(record({ size: imageSize, channels: integer(1, 3), pixels: text(null, 10_000_000) })),
-  /** For photos: the model, who labels them, and the names of the other models and labellers. */
-  photos: optional(record({ model: text(), labeller: text(), models: list(text()), labellers: list(text()) })),
-});
-export type DataSummary = Checked<typeof dataSummary>;
 
 /** A file to upload, with its path below the chosen folder. */
 export interface SourceFile {

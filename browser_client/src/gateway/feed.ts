@@ -4,9 +4,7 @@
  */
 import { EventSource } from 'eventsource';
 import type { Playback } from '../runs/playback';
-import { CheckError, parseJson } from '../schemas/checks';
-
-const anyJson = (value: unknown): unknown => value;
+import { anything, CheckError, parseJson } from '../schemas/checks';
 
 /** HTTP statuses for a run that does not exist, and for an invalid run name. */
 const NO_SUCH_RUN = [404, 400];
@@ -91,7 +89,7 @@ export class RunFeed {
     });
     source.addEventListener('progress', ({ data }: MessageEvent<string>) => {
       try {
-        this.playback.applyProgress(parseJson(data, anyJson, 'progress'));
+        this.playback.applyProgress(parseJson(data, anything, 'progress'));
       } catch (error) {
         // Progress is shown only until the next message, so skip an invalid one.
         if (!(error instanceof CheckError)) throw error;

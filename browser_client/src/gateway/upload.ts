@@ -2,7 +2,8 @@
  * Uploads one update: in a single frame if it fits into a chunk, otherwise in several chunks. After a lost connection,
  * the upload resumes at the gateway's offset.
  */
-import { type ClientMessage, encodeChunk, encodeWhole, type UpdateMetrics } from '../schemas/protocol';
+import { CHUNK_HEADER_BYTES, WHOLE_UPDATE } from '../schemas/generated/constants';
+import type { ClientMessage, UpdateMetrics, WholeUpdate } from '../schemas/generated/protocol';
 
 /** Chunks that may be sent before the gateway has acknowledged them, so that the connection does not idle. */
 export const WINDOW = 4;
@@ -83,4 +84,31 @@ export class Upload {
     this.#state = state;
     this.#requestedAt = this.now();
   }
+}
+
+/** Encode one chunk of an upload: upload number (u32) and offset (u64), both little-endian, then the bytes. */
+export function encodeChunk(upload: number, offset: number, data: Uint8Array): Uint8Array<ArrayBuffer> {
+  return encodeFrame(upload, offset, data);
+}
+
+/**
+ * Encode a whole update: `WHOLE_UPDATE` (u32) and the size of the JSON (u64), both little-endian, then the JSON and the
+ * bytes.
+ */
+export function encodeWhole(update: WholeUpdate, data: Uint8Array): Uint8Array<ArrayBuffer> {
+  const text = new TextEncoder().encode(JSON.stringify(update));
+  return encodeFrame(WHOLE_UPDATE, text.length, text, data);
+}
+
+function encodeFrame(first: number, second: number, ...parts: Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const frame = new Uint8Array(parts.reduce((size, part) => size + part.length, CHUNK_HEADER_BYTES));
+  const view = new DataView(frame.buffer);
+  view.setUint32(0, first, true);
+  view.setBigUint64(4, BigInt(second), true);
+  let at = CHUNK_HEADER_BYTES;
+  for (const part of parts) {
+    frame.set(part, at);
+    at += part.length;
+  }
+  return frame;
 }

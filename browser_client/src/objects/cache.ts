@@ -1,5 +1,5 @@
 /** Keeps objects in the browser's Cache Storage, within limits that all tabs share. */
-import type { Ref } from '../schemas/protocol';
+import type { Ref } from '../schemas/generated/protocol';
 
 const CACHE_NAME = 'fedbus-objects-2';
 /** Earlier versions of the page kept every object in this cache and deleted none. */

@@ -1,8 +1,8 @@
 /** Downloads objects by digest: resumes after a lost connection, verifies the bytes, and caches them for all tabs. */
+import type { Ref } from '../schemas/generated/protocol';
 import type { ObjectCache } from './cache';
 import { sha256Hex } from './digest';
 import { MAX_RETRIES, retryDelayMs } from './retry';
-import type { Ref } from '../schemas/protocol';
 
 /** Milliseconds without new bytes after which a download is aborted and resumed where it stopped. */
 const STALL_TIMEOUT_MS = 20_000;

@@ -1,26 +1,28 @@
 /** Results by class for the base model and an evaluated model. Each event `model.evaluated` refers to such data. */
-import { type Check, type Checked, integer, list, optional, parseJson, real, record, text } from '../schemas/checks';
+import { parseJson } from '../schemas/checks';
+import { type ClassScores, Details } from '../schemas/generated/results';
 import { wordFor } from '../schemas/tokens';
 
-const rows = list(list(integer(0), 1, 10_000), 1, 10_000);
-const sparse = record({ classes: integer(1, 10_000), cells: list(list(integer(0), 3, 3), 0, 10_000_000) });
+/** The results of a model by class, with all rows of its confusion matrix. */
+type FullScores = Omit<ClassScores, 'confusion'> & { readonly confusion: readonly (readonly number[])[] };
+export type ClassResults = Pick<Details, 'classes'> & { readonly base: FullScores; readonly updated: FullScores };
 
-/** Accept a confusion matrix as rows, or as a list of its cells: true class, predicted class, and count. */
-const confusion: Check<readonly (readonly number[])[]> = (value, where) => {
-  if (Array.isArray(value)) return rows(value, where);
-  const { classes, cells } = sparse(value, where);
+/** Parse the object. Throws CheckError if it is malformed. */
+export function parseDetails(body: string | Uint8Array): ClassResults {
+  const { classes, base, updated } = parseJson(body, Details, 'details');
+  return { classes, base: withAllRows(base), updated: withAllRows(updated) };
+}
+
+/** Fill in a confusion matrix that is a list of its cells: true class, predicted class, and count. */
+function withAllRows({ per_class, confusion }: ClassScores): FullScores {
+  if (!('cells' in confusion)) return { per_class, confusion };
+  const { classes, cells } = confusion;
   const full = Array.from({ length: classes }, () => new Array<number>(classes).fill(0));
   for (const [truth, predicted, count] of cells as readonly (readonly [number, number, number])[]) {
     if (full[truth]?.[predicted] !== undefined) full[truth][predicted] = count;
   }
-  return full;
-};
-const byClass = record({ per_class: list(optional(real)), confusion });
-const details = record({ classes: list(text(), 1), base: byClass, updated: byClass });
-export type Details = Checked<typeof details>;
-
-/** Parse the object. Throws CheckError if it is malformed. */
-export const parseDetails = (body: string): Details => parseJson(body, details, 'details');
+  return { per_class, confusion: full };
+}
 
 /** Accuracy on a class's held-out examples, between 0 and 1, with the base model and with the latest model. */
 export interface ClassChange {
@@ -35,7 +37,7 @@ export interface ClassChange {
 export const pointsGained = ({ base, final }: ClassChange): number => 100 * (final - base);
 
 /** Return all classes that have held-out examples, in the model's order. */
-export function changes({ classes, base, updated }: Details): readonly ClassChange[] {
+export function changes({ classes, base, updated }: ClassResults): readonly ClassChange[] {
   return classes.flatMap((name, index) => {
     const [before, after] = [base.per_class[index] ?? null, updated.per_class[index] ?? null];
     const examples = base.confusion[index]?.reduce((sum, count) => sum + count, 0) ?? 0;

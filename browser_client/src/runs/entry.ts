@@ -1,6 +1,30 @@
 /** One event of a run: the fields that the dashboard uses, and its original JSON. */
-import { optional, parseJson, record, text } from '../schemas/checks';
-import { type KnownEvent, readEvent } from './event_data';
+import { anything, type Check, type Checked, optional, parseJson, record, text } from '../schemas/checks';
+import { EVENTS, ReportedMetrics, UpdateSubmitted } from '../schemas/generated/events';
+
+const { run, round, user } = UpdateSubmitted.shape;
+const { predictions, losses: _, ...otherMetrics } = ReportedMetrics.shape;
+const predictionCount: Check<number> = (value, where) => predictions(value, where).length;
+
+/**
+ * The data that the dashboard keeps of each type of event. A tab may hold a hundred thousand events, so it does not keep
+ * the long lists of tasks and updates. `fullData` parses them when they are needed.
+ */
+const KEPT = {
+  ...EVENTS,
+  'fedbus.task.assigned': record({ run, round, user }),
+  'fedbus.update.submitted': record({
+    ...UpdateSubmitted.shape,
+    metrics: record({ ...otherMetrics, predictions: predictionCount }),
+  }),
+};
+
+export type EventType = keyof typeof KEPT;
+export type DataOf<T extends EventType> = Checked<(typeof KEPT)[T]>;
+/** An event of a type that the dashboard knows. */
+export type KnownEvent = { [T in EventType]: { readonly type: T; readonly data: DataOf<T> } }[EventType];
+/** An event about one round. */
+export type RoundEvent = Extract<KnownEvent, { data: { round: number } }>;
 
 export interface Entry {
   readonly sequence: number;
@@ -25,13 +49,13 @@ const envelope = record({
   source: optional(text()),
   time: optional(text()),
   causationid: optional(text()),
+  data: anything,
 });
-const unchecked = (value: unknown): unknown => value;
 
 /** Parse an event. Throws CheckError if it is malformed. */
 export function readEntry(json: string, sequence: number, time: string | null = null): Entry {
-  const body = parseJson(json, unchecked, 'event');
-  const { id, type, source, time: created, causationid } = envelope(body, 'event');
+  const { id, type, source, time: created, causationid, data } = parseJson(json, envelope, 'event');
+  const check = Object.hasOwn(KEPT, type) ? KEPT[type as EventType] : null;
   return {
     sequence,
     time: time ?? created ?? '',
@@ -39,18 +63,18 @@ export function readEntry(json: string, sequence: number, time: string | null = 
     id,
     cause: causationid ?? '',
     source: source ?? '',
-    event: readEvent(body),
+    event: check && ({ type, data: check(data, `${type}.data`) } as KnownEvent),
     json,
   };
 }
 
-/** Return the round, user and client that the event names. */
-export function idsOf({ event }: Entry): {
-  readonly round?: number;
-  readonly user?: string;
-  readonly client?: string;
-} {
-  return event === null ? {} : (event.data as { round?: number; user?: string; client?: string });
+/** Parse all data of an event with the check of its type. Throws CheckError if they are malformed. */
+export const fullData = <T>({ json, type }: Entry, check: Check<T>): T =>
+  parseJson(json, record({ data: check }), type).data;
+
+/** Return the round and user that the event names. */
+export function idsOf({ event }: Entry): { readonly round?: number; readonly user?: string } {
+  return event === null ? {} : (event.data as { round?: number; user?: string });
 }
 
 /** Parse a filter. `round 3` selects that round. Other words must occur in the event's type or values. */

@@ -1,7 +1,6 @@
 /** The curve of a task's training loss. */
-import { MAX_LOSSES } from '../schemas/protocol';
-
-type Losses = readonly (number | null)[];
+import { MAX_LOSSES } from '../schemas/generated/constants';
+import type { ReportedMetrics } from '../schemas/generated/events';
 
 export interface LossCurve {
   /** What the x values count. */
@@ -13,9 +12,9 @@ export interface LossCurve {
  * Return the loss by step. Of long trainings, clients report only `MAX_LOSSES` evenly spread steps, and older clients
  * the first and the last step. Their x values are percentages, because the number of steps is unknown.
  */
-export function lossCurve(losses: Losses | null, first: number | null, last: number | null): LossCurve {
-  const isComplete = losses !== null && losses.length > 0 && losses.length < MAX_LOSSES;
-  const known = losses !== null && losses.length > 0 ? losses : [first, last];
+export function lossCurve(losses: ReportedMetrics['losses'], first: number | null, last: number | null): LossCurve {
+  const isComplete = losses.length > 0 && losses.length < MAX_LOSSES;
+  const known = losses.length > 0 ? losses : [first, last];
   const position = (at: number): number => (isComplete ? at + 1 : Math.round((1_000 * at) / (known.length - 1)) / 10);
   return {
     unit: isComplete ? 'step' : 'progress in %',

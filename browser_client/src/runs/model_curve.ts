@@ -1,5 +1,5 @@
 /** Curves of the models' quality, by round or by time. */
-import type { Score } from './event_data';
+import type { Score } from '../schemas/generated/events';
 import { secondsBetween } from './round_explanation';
 import { ownAccuracyByRound, type RunView } from './run_view';
 

@@ -1,6 +1,7 @@
 /** Estimate how long a run still takes, from its pace so far. Mirrors agents/core/views/pace.py. */
+import { SHORTEST_PAUSE_S } from '../schemas/generated/events';
 import { roundSeconds, secondsBetween } from './round_explanation';
-import { countedUpdates, phaseOf, type RoundView, SHORTEST_PAUSE_S } from './round_view';
+import { countedUpdates, phaseOf, type RoundView } from './round_view';
 import type { RunView } from './run_view';
 
 /** The expected seconds to the end of the newest planned round and to the last model of the run. Null means unknown. */

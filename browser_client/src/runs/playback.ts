@@ -3,8 +3,8 @@
  * arrives again after a reconnect. Processing is done in slices to keep the dashboard responsive.
  */
 import { CheckError } from '../schemas/checks';
-import { type Entry, idsOf, readEntry } from './entry';
-import { foldKnown, foldProgress, newRunView, type RunView } from './run_view';
+import { type DataOf, type Entry, type EventType, idsOf, readEntry } from './entry';
+import { foldEvent, foldProgress, newRunView, type RunView } from './run_view';
 
 interface PendingEvent {
   readonly json: string;
@@ -156,6 +156,11 @@ export class Playback {
     return null;
   }
 
+  /** Return the data of the latest event of a type that the view includes, optionally only for one round. */
+  latestData<T extends EventType>(type: T, round: number | null = null): DataOf<T> | undefined {
+    return this.latest(type.slice('fedbus.'.length), round)?.event?.data as DataOf<T> | undefined;
+  }
+
   /** Return the events about a user that the view includes. */
   eventsOf(user: string): readonly Entry[] {
     const last = this.current?.sequence ?? 0;
@@ -192,7 +197,7 @@ export class Playback {
 
   #fold({ event, sequence, time }: Entry): void {
     this.version += 1;
-    if (event !== null) foldKnown(this.#view, event, sequence, time);
+    if (event !== null) foldEvent(this.#view, event, sequence, time);
   }
 }
 

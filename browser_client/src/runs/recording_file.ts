@@ -3,21 +3,18 @@
  * files, and the HTML reports of runs contain them.
  */
 import { type Check, type Checked, CheckError, integer, parseJson, record, text } from '../schemas/checks';
-import { NAME } from '../schemas/protocol';
+import { NAME } from '../schemas/generated/constants';
+import { NEWEST_FORMAT } from '../schemas/generated/events';
+import { Ref } from '../schemas/generated/protocol';
 import { Playback } from './playback';
 
 /** Milliseconds of work before the browser may handle other events. */
 const SLICE_MS = 12;
 /** Bytes to decompress at a time. Events compress to a thirtieth of their size, so this is half a megabyte of them. */
 const CHUNK_BYTES = 16_384;
-/**
- * The dashboard reads all formats up to this one. In format 1, the loss of a diverged model is null, which
- * `event_data.ts` replaces by a large number.
- */
-const NEWEST_FORMAT = 2;
 const header = record({ 'fedbus-recording': integer(1), run: text(NAME), events: integer(0) });
 const position = record({ sequence: integer(1), time: text() });
-const objectLine = record({ ref: record({ sha256: text(/^[0-9a-f]{64}$/) }), base64: text(null, 2 ** 30) });
+const objectLine = record({ ref: record({ sha256: Ref.shape.sha256 }), base64: text(null, 2 ** 30) });
 type RecordedEvent = Checked<typeof position> & { readonly json: string };
 const eventOrObject: Check<RecordedEvent | Checked<typeof objectLine>> = (value, where) =>
   typeof value === 'object' && value !== null && 'event' in value

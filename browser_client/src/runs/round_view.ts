@@ -2,18 +2,15 @@
  * The state of one round, derived from events: its times, its users' tasks and its model. Mirrors
  * agents/core/views/round.py, and agents/core/rounds/state.py for the rules on which updates count.
  */
-import { NO_FAULT } from '../schemas/protocol';
-import type { DataOf, Halves, Progress, RoundEvent, Score } from './event_data';
-
-/** Seconds without work on a round from which they count as a pause. Shorter ones are transfers and other overhead. */
-export const SHORTEST_PAUSE_S = 60;
+import { NO_FAULT } from '../schemas/generated/constants';
+import { type Halves, type Progress, type Score, SHORTEST_PAUSE_S } from '../schemas/generated/events';
+import type { DataOf, RoundEvent } from './entry';
 
 /**
  * The states of a task. `working` means that a client has reported progress. In the state `stale`, the update arrived
  * after the round had ended, or was trained from another model.
  */
-const TASK_STATES = ['assigned', 'working', 'submitted', 'accepted', 'rejected', 'stale'] as const;
-export type TaskState = (typeof TASK_STATES)[number];
+export type TaskState = 'assigned' | 'working' | 'submitted' | 'accepted' | 'rejected' | 'stale';
 /**
  * An `asked` round is requested but not planned. An `open` one accepts updates. A `closed` one waits for its model, and
  * a `published` one for the evaluation of this model.
@@ -52,16 +49,13 @@ export interface RoundView {
   ended_at: string | null;
   published_at: string | null;
   evaluated_at: string | null;
-  deadline: string | null;
   users: number;
   quorum: number;
   base_model: string | null;
   learning_rate: number | null;
   /** Number of tasks in each state. */
   readonly counts: Record<TaskState, number>;
-  /** Number of updates that the gateway has published. */
-  submitted: number;
-  /** Number of these updates that do not count. */
+  /** Number of updates that the gateway has published and that do not count. */
   refused: number;
   /** Number of `update.rejected` events, except those that are not the client's fault: `stale` and `duplicate`. */
   rejections: number;
@@ -81,7 +75,6 @@ export interface RoundView {
   /** Number of users without an update when the round closed. */
   missing: number | null;
   model: string | null;
-  strategy: string | null;
   score: Score | null;
   /** The scores on each half of the held-out examples, if they are known. */
   halves: Halves | null;
@@ -108,13 +101,11 @@ export function newRoundView(round: number, leavesLate = false, hostile: Readonl
     ended_at: null,
     published_at: null,
     evaluated_at: null,
-    deadline: null,
     users: 0,
     quorum: 0,
     base_model: null,
     learning_rate: null,
     counts: { assigned: 0, working: 0, submitted: 0, accepted: 0, rejected: 0, stale: 0 },
-    submitted: 0,
     refused: 0,
     rejections: 0,
     counted_at: null,
@@ -127,7 +118,6 @@ export function newRoundView(round: number, leavesLate = false, hostile: Readonl
     failed: false,
     missing: null,
     model: null,
-    strategy: null,
     score: null,
     halves: null,
     tasks: new Map(),
@@ -176,9 +166,9 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       break;
     case 'fedbus.round.planned': {
       if (view.planned_at !== null) break;
-      const { quorum, deadline, learning_rate, base_model } = event.data;
-      const users = event.data.users + (event.data.carried ?? 0);
-      Object.assign(view, { users, quorum, deadline, learning_rate, base_model: base_model.sha256, planned_at: time });
+      const { quorum, learning_rate, base_model } = event.data;
+      const users = event.data.users + event.data.carried;
+      Object.assign(view, { users, quorum, learning_rate, base_model: base_model.sha256, planned_at: time });
       break;
     }
     case 'fedbus.task.assigned':
@@ -191,9 +181,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       applyRejected(view, event.data, time);
       break;
     case 'fedbus.round.extended':
-      if (!isOpen(view) || event.data.extension !== view.extended_at.length + 1) break;
-      view.extended_at.push(time);
-      view.deadline = event.data.deadline;
+      if (isOpen(view) && event.data.extension === view.extended_at.length + 1) view.extended_at.push(time);
       break;
     case 'fedbus.round.closed':
       if (isOpen(view)) applyClosed(view, event.data, time);
@@ -205,7 +193,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       break;
     case 'fedbus.model.published':
       if (view.failed || view.model !== null) break;
-      Object.assign(view, { model: event.data.model.sha256, strategy: event.data.strategy, published_at: time });
+      Object.assign(view, { model: event.data.model.sha256, published_at: time });
       break;
     case 'fedbus.model.evaluated':
       if (view.score !== null) break;
@@ -222,13 +210,6 @@ export function foldRoundProgress(view: RoundView, progress: Progress): boolean 
   move(view, task, 'working');
   task.client = progress.client;
   return true;
-}
-
-/** Return the round in the same JSON format as Python's view. */
-export function roundJson(view: RoundView): Record<string, unknown> {
-  const { sequences: _, excluded: __, failed: ___, leavesLate: ____, halves: _____, ...shown } = view;
-  const { hostile: ______, compared: _______, tasks, ...rest } = shown;
-  return { ...rest, phase: phaseOf(view), tasks: [...tasks.values()] };
 }
 
 /** Return true while the round accepts updates. */
@@ -278,7 +259,6 @@ function applySubmitted(
   // The user can have a newer task in this round.
   if (code !== null && staleness > 0) return;
   const task = taskOf(view, user);
-  view.submitted += 1;
   if (code !== null) view.refused += 1;
   // Keep the data of the user's earlier update: this one does not replace it.
   if (code !== null && task.submitted_at !== null) return;
@@ -286,7 +266,7 @@ function applySubmitted(
   const results = { images: metrics.predictions, mismatched_images, trained_images, predict_s, train_s, norm };
   Object.assign(task, { client, submitted_at: time, staleness, ...results });
   view.sequences.set(user, sequence);
-  const isComparable = metrics.own_examples !== true && staleness === 0 && !view.hostile.has(user);
+  const isComparable = !metrics.own_examples && staleness === 0 && !view.hostile.has(user);
   view.compared.set(user, isComparable ? metrics.examples : 0);
   if (code === null) {
     const idle = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000 - predict_s - train_s;
@@ -355,7 +335,6 @@ function applyClosed(view: RoundView, data: DataOf<'fedbus.round.closed'>, time:
 /** Remove an update that the next round receives. */
 function postpone(view: RoundView, task: TaskView): void {
   const { user, client, assigned_at, staleness } = task;
-  view.submitted -= 1;
   move(view, task, 'assigned');
   view.sequences.delete(user);
   view.compared.delete(user);

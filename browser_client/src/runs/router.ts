@@ -2,7 +2,7 @@
  * Decides which round of an asynchronous run receives an event. An update belongs to the first round that closes with
  * it, whatever round its task is from. Mirrors agents/core/rounds/asynchronous.py, which gives the reasons.
  */
-import type { DataOf, RoundEvent } from './event_data';
+import type { DataOf, RoundEvent } from './entry';
 
 /** An event for a round, with its sequence and time in the stream. */
 export interface Delivery {

@@ -2,66 +2,33 @@
  * The state of a run, derived from its events and live progress. Mirrors agents/core/views/run.py. Both must produce
  * the views in tests/vectors/run_views.json.
  */
-import { bestRound } from './best_round';
-import { type EngineKind, kindOf } from './engine_kind';
-import {
-  type DataOf,
-  type Halves,
-  type KnownEvent,
-  type Progress,
-  progressData,
-  readEvent,
-  type RoundEvent,
-  type Score,
-  type Simulated,
-} from './event_data';
-import { baseAgreement, foldRound, foldRoundProgress, newRoundView, roundJson, type RoundView } from './round_view';
+import { DEFAULT_KIND, REGRESSION } from '../schemas/generated/constants';
+import { type Halves, Progress, RUN_STATUSES, type Score, type Simulated } from '../schemas/generated/events';
+import type { KnownEvent, RoundEvent } from './entry';
+import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { RoundRouter } from './router';
-
-/** The task type of a run whose settings do not name one. */
-export const DEFAULT_KIND = 'image-classification';
-/** The task type of runs whose models estimate a quantity. */
-export const REGRESSION = 'regression';
-/** Largest number of updates in `RunView.latest`. */
-const LATEST = 6;
 
 export interface ClientView {
   readonly client: string;
   /** Name of its training engine. Empty until its first update. */
   engine: string;
-  kind: EngineKind;
   updates: number;
   /** Examples trained on in all updates, and the seconds that this took. */
   trained_images: number;
   train_s: number;
-  last_at: string | null;
   progress: Progress | null;
-}
-
-/** Progress of the labeller. `dropped` counts the examples without a label, by reason. */
-export interface LabelsView {
-  readonly provider: string;
-  readonly model: string | null;
-  last_at: string;
-  images: number;
-  labelled_images: number;
-  readonly dropped: Record<string, number>;
-  prompt_tokens: number;
-  completion_tokens: number;
 }
 
 export interface RunView {
   readonly run: string;
   /** Stream sequence of the last applied event. */
   sequence: number;
-  status: 'waiting' | 'labelling' | 'running' | 'completed' | 'failed' | 'cancelled';
+  status: (typeof RUN_STATUSES)[number];
   reason: string;
-  seed: number | null;
   /** The task type. */
-  kind: string | null;
+  kind: string;
   users: number;
   rounds_planned: number;
-  base_model: string | null;
   /** Null if clients trained the run. */
   simulated: Simulated | null;
   /** Name of the attack by hostile users; null: all users are honest. */
@@ -74,23 +41,12 @@ export interface RunView {
   base: Score | null;
   /** The scores of the base model on each half of the held-out examples, if they are known. */
   base_halves: Halves | null;
-  labels: LabelsView | null;
-  /** When each user's examples were labelled. */
-  readonly labelled: Map<string, string>;
+  /** The users whose examples are labelled. */
+  readonly labelled: Set<string>;
   readonly clients: Map<string, ClientView>;
-  /** Round and user of the latest updates, latest first. */
-  readonly latest: { readonly round: number; readonly user: string }[];
   readonly rounds: Map<number, RoundView>;
   /** Only in asynchronous runs: assigns updates to rounds. */
   router: RoundRouter | null;
-}
-
-/** An event with its sequence and time in the stream. */
-export interface StoredEvent {
-  readonly sequence: number;
-  readonly time: string;
-  /** A CloudEvent. */
-  readonly event: unknown;
 }
 
 export function newRunView(run: string): RunView {
@@ -99,11 +55,9 @@ export function newRunView(run: string): RunView {
     sequence: 0,
     status: 'waiting',
     reason: '',
-    seed: null,
-    kind: null,
+    kind: DEFAULT_KIND,
     users: 0,
     rounds_planned: 0,
-    base_model: null,
     simulated: null,
     attack: null,
     attackers: new Set(),
@@ -112,10 +66,8 @@ export function newRunView(run: string): RunView {
     finished_at: null,
     base: null,
     base_halves: null,
-    labels: null,
-    labelled: new Map(),
+    labelled: new Set(),
     clients: new Map(),
-    latest: [],
     rounds: new Map(),
     router: null,
   };
@@ -162,15 +114,8 @@ export const latestAccuracy = (view: RunView): number | null => latestScore(view
  * Apply one event and return true if it changed the view. These events are ignored: any before `run.started`, events of
  * other runs or of rounds that the run does not have, repeated events, and unknown types. After `run.finished`, only
  * evaluations of the run's models count: a cancelled run may end before its last model is evaluated.
- * Throws CheckError if the event is malformed.
  */
-export function foldEvent(view: RunView, { sequence, time, event: body }: StoredEvent): boolean {
-  const event = readEvent(body);
-  return event !== null && foldKnown(view, event, sequence, time);
-}
-
-/** Apply an event that is already parsed. See `foldEvent`. */
-export function foldKnown(view: RunView, event: KnownEvent, sequence: number, time: string): boolean {
+export function foldEvent(view: RunView, event: KnownEvent, sequence: number, time: string): boolean {
   if (!isExpected(view, event) || sequence <= view.sequence) return false;
   view.sequence = sequence;
   if (view.finished_at === null) view.last_at = time;
@@ -190,21 +135,18 @@ function openStatus({ status, labelled, users, rounds }: RunView): RunView['stat
 function apply(view: RunView, event: KnownEvent, sequence: number, time: string): void {
   switch (event.type) {
     case 'fedbus.run.started': {
-      const { users, config, base_model, simulated, attackers } = event.data;
-      Object.assign(view, { users, rounds_planned: config.rounds, seed: config.seed, base_model: base_model.sha256 });
-      view.simulated = simulated;
+      const { users, config, simulated, attackers } = event.data;
+      Object.assign(view, { users, simulated, rounds_planned: config.rounds, kind: config.kind, started_at: time });
       view.attack = config.attack?.kind ?? null;
       view.attackers = new Set(attackers);
-      view.kind = config.kind ?? DEFAULT_KIND;
       if (config.asynchronous) view.router = new RoundRouter(config.rounds, config.asynchronous.max_staleness);
-      view.started_at = time;
       break;
     }
     case 'fedbus.run.finished':
       Object.assign(view, { status: event.data.status, reason: event.data.reason, finished_at: time });
       break;
     case 'fedbus.images.labelled':
-      applyLabelled(view, event.data, time);
+      view.labelled.add(event.data.user);
       break;
     case 'fedbus.model.evaluated':
       if (view.base === null) {
@@ -220,38 +162,10 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
 
 /** Apply live progress, unless its task is already done. Throws CheckError if it is malformed. */
 export function foldProgress(view: RunView, body: unknown): void {
-  const progress = progressData(body, 'progress');
+  const progress = Progress(body, 'progress');
   const round = view.rounds.get(progress.round);
   if (progress.run !== view.run || view.finished_at !== null || round === undefined) return;
   if (foldRoundProgress(round, progress)) clientOf(view, progress.client).progress = progress;
-}
-
-/** Return the view in the same JSON format as Python's view, which has neither attacks nor how a run was simulated. */
-export function runJson(view: RunView): Record<string, unknown> {
-  const clients = [...view.clients.values()].map((client) => ({
-    ...client,
-    progress: client.progress === null ? null : withoutNames(client.progress),
-  }));
-  const rounds = [...view.rounds.values()].sort((a, b) => a.round - b.round).map(roundJson);
-  const users = [...view.labelled].map(([user, at]) => ({ user, at }));
-  const waiting = view.users - view.labelled.size;
-  const { router: _, simulated: __, attack: ___, attackers: ____, base_halves: _____, ...rest } = view;
-  const best = bestRound(view);
-  return {
-    ...rest,
-    best_round: best?.round ?? null,
-    best_accuracy: best?.accuracy ?? null,
-    best_is_independent: best?.isIndependent ?? null,
-    own_accuracy: [...ownAccuracyByRound(view)].map(([round, accuracy]) => ({ round, accuracy })),
-    waiting,
-    labelled: users,
-    clients,
-    rounds,
-  };
-}
-
-function withoutNames({ run: _, client: __, ...rest }: Progress): Omit<Progress, 'run' | 'client'> {
-  return rest;
 }
 
 function isExpected(view: RunView, { type, data }: KnownEvent): boolean {
@@ -278,37 +192,13 @@ function clientOf(view: RunView, name: string): ClientView {
   const client: ClientView = view.clients.get(name) ?? {
     client: name,
     engine: '',
-    kind: 'other',
     updates: 0,
     trained_images: 0,
     train_s: 0,
-    last_at: null,
     progress: null,
   };
   view.clients.set(name, client);
   return client;
-}
-
-function applyLabelled(view: RunView, data: DataOf<'fedbus.images.labelled'>, time: string): void {
-  if (view.labelled.has(data.user)) return;
-  view.labelled.set(data.user, time);
-  view.labels ??= {
-    provider: data.provider,
-    model: data.model,
-    last_at: time,
-    images: 0,
-    labelled_images: 0,
-    dropped: {},
-    prompt_tokens: 0,
-    completion_tokens: 0,
-  };
-  const { labels } = view;
-  labels.last_at = time;
-  labels.images += data.labels.length;
-  labels.labelled_images += data.labels.filter((label) => label !== null).length;
-  for (const { reason } of data.dropped) labels.dropped[reason] = (labels.dropped[reason] ?? 0) + 1;
-  labels.prompt_tokens += data.prompt_tokens;
-  labels.completion_tokens += data.completion_tokens;
 }
 
 function applyToRound(view: RunView, event: RoundEvent, sequence: number, time: string): void {
@@ -321,23 +211,15 @@ function applyToRound(view: RunView, event: RoundEvent, sequence: number, time: 
     if (round.sequences.get(user) !== delivery.sequence) continue;
     const task = round.tasks.get(user)!;
     if (task.staleness > 0) task.assigned_at = view.rounds.get(assignedIn)?.tasks.get(user)?.assigned_at ?? null;
-    view.latest.unshift({ round: round.round, user });
-    view.latest.length = Math.min(view.latest.length, LATEST);
   }
   switch (event.type) {
     case 'fedbus.update.submitted': {
       const { client: name, engine, metrics } = event.data;
       const client = clientOf(view, name);
-      const kind = metrics.platform ?? kindOf(engine);
-      Object.assign(client, { engine, kind, last_at: time, updates: client.updates + 1 });
+      client.engine = engine;
+      client.updates += 1;
       client.trained_images += metrics.trained_images;
       client.train_s += metrics.train_s;
-      break;
-    }
-    case 'fedbus.round.closed': {
-      // In asynchronous runs, late updates move to the next round.
-      const shown = view.latest.filter(({ round, user }) => view.rounds.get(round)?.sequences.has(user));
-      view.latest.splice(0, Infinity, ...shown);
       break;
     }
     case 'fedbus.model.published':

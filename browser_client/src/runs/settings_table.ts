@@ -1,6 +1,6 @@
 /** Flatten a run's settings into a table, and compare the settings of several runs. */
-import type { Ref } from '../schemas/protocol';
-import type { Progress, Simulated } from './event_data';
+import type { Progress, Simulated } from '../schemas/generated/events';
+import type { Ref } from '../schemas/generated/protocol';
 
 /** Settings as text, by dotted name. */
 export type Flat = ReadonlyMap<string, string>;

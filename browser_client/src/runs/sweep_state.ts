@@ -1,54 +1,7 @@
-/** The state of a sweep, which `fedbus sweep` writes. Mirrors agents/tools/experiments/state_file.py. */
-import {
-  type Checked,
-  flag,
-  integer,
-  list,
-  literal,
-  optional,
-  real,
-  record,
-  text,
-  withDefault,
-} from '../schemas/checks';
+/** Summarise the state of a sweep, which `fedbus sweep` writes: its progress, and the results over the seeds. */
+import type { SweepEntry, SweepState } from '../schemas/generated/results';
 
-const measure = literal('final', 'best', 'loss', 'late', 'users');
-export type Measure = Checked<typeof measure>;
-
-const run = record({
-  seed: integer(0),
-  state: literal('waiting', 'running', 'done', 'failed'),
-  round: integer(0),
-  /** Accuracy or R² of the latest model. */
-  score: optional(real),
-  final: optional(real),
-  best: optional(real),
-  loss: optional(real),
-  /** Mean of the last ten rounds. */
-  late: optional(real),
-  /** Mean accuracy of the users. Null if it was not measured. */
-  users: optional(real),
-  /** Path of the recording, from the folder of the sweep. Empty until the run is done. */
-  recording: text(),
-  problem: text(),
-});
-export type SweepRun = Checked<typeof run>;
-
-const entry = record({ name: text(), labels: list(text()), rounds: integer(1), runs: list(run, 1) });
-export type SweepEntry = Checked<typeof entry>;
-
-export const sweepState = record({
-  name: text(),
-  is_over: flag,
-  remaining_s: optional(real),
-  metric: text(),
-  is_percentage: flag,
-  /** Decides which entry is the best. Earlier versions did not write it. */
-  measure: withDefault(measure, 'final'),
-  dimensions: list(text()),
-  entries: list(entry, 1),
-});
-export type SweepState = Checked<typeof sweepState>;
+export type Measure = SweepState['measure'];
 
 /** Mean and sample standard deviation. A single value has no deviation. */
 export interface Spread {

@@ -1,59 +1,31 @@
 /**
- * The accuracy for each user with the base model and with the newest model. Mirrors agents/core/views/user_results.py,
- * which describes how it is measured. Both must produce the results in tests/vectors/user_results.json.
+ * The accuracy for each user with the base model and with the newest model, and its summary. Mirrors user_results.py
+ * and user_summary.py in agents/core/views, which describe how it is measured. Both languages must produce the results
+ * in tests/vectors/user_results.json.
  */
-import { integer, list, optional, parseJson, real, record, text } from '../schemas/checks';
-import type { Details } from './details';
-import type { Entry } from './entry';
-import type { DataOf } from './event_data';
-import { REGRESSION } from './run_view';
+import type { Check } from '../schemas/checks';
+import { REGRESSION } from '../schemas/generated/constants';
+import { UpdateSubmitted } from '../schemas/generated/events';
+import { Task } from '../schemas/generated/protocol';
+import {
+  BINS,
+  type Distribution,
+  MOST_LISTED,
+  type UserAccuracy,
+  type UserSummary,
+} from '../schemas/generated/results';
+import type { ClassResults } from './details';
+import { type DataOf, type Entry, type EventType, fullData } from './entry';
 
 /** Number of large events that are parsed between two pauses. */
 const PARSED_AT_ONCE = 200;
 
 type Labels = readonly (number | null)[];
 
-export interface UserAccuracy {
-  readonly user: string;
-  /** Number of labelled examples. It is the weight in the weighted mean. */
-  readonly examples: number;
-  /** Accuracy with the base model and with the newest model, from 0 to 1. */
-  readonly before: number;
-  readonly after: number;
-}
-
-export interface UserResults {
-  /** Examples that the run held back from each user, or held-out examples weighted by the classes of their labels. */
-  readonly measured_on: 'held-back' | 'classes';
-  /** The round of the newest model that was measured. */
-  readonly round: number;
-  /** Sorted by name. */
+/** The accuracy of each user, sorted by name, and how it was measured. */
+export interface UserResults extends Omit<UserSummary, 'users' | 'better' | 'worse' | 'before' | 'after' | 'lowest'> {
   readonly users: readonly UserAccuracy[];
-  /** Number of hostile users, and of other users without a result. Neither count. */
-  readonly hostile: number;
-  readonly unmeasured: number;
-  /** Share of the held-back examples with a label made wrong on purpose. */
-  readonly wrong_labels: number;
-  /** True if each user has a personal model after the run. */
-  readonly personal: boolean;
 }
-
-const startedEvent = record({
-  data: record({
-    attackers: optional(list(text())),
-    base_model: record({ sha256: text() }),
-    config: record({
-      kind: optional(text()),
-      held_back: optional(real),
-      training: optional(record({ personal: optional(list(text())), ditto: optional(real) })),
-      labelling: record({ provider: text(), error_rate: optional(real) }),
-    }),
-  }),
-});
-const assignedEvent = record({ data: record({ labels: list(optional(integer(0))) }) });
-const submittedEvent = record({
-  data: record({ metrics: record({ predictions: list(integer(Number.MIN_SAFE_INTEGER)) }) }),
-});
 
 /** The labels of all honest users, sorted by their names. */
 interface Labelled {
@@ -66,11 +38,11 @@ type Sums = readonly [user: string, measured: number, before: number, after: num
 
 /** Return whether each user has a personal model whose accuracy the events of the run do not have. */
 export function needsMeasurement(entries: readonly Entry[]): boolean {
-  const start = entries.find(({ type }) => type === 'run.started');
-  if (start === undefined) return false;
-  const { kind, training, held_back } = parseJson(start.json, startedEvent, 'run.started').data.config;
+  const start = entries.find(({ type }) => type === 'run.started')?.event;
+  if (start?.type !== 'fedbus.run.started') return false;
+  const { kind, training, held_back } = start.data.config;
   // With Ditto, clients predict with the shared model.
-  return kind !== REGRESSION && (Boolean(training?.ditto) || (Boolean(training?.personal?.length) && !held_back));
+  return kind !== REGRESSION && (training.ditto > 0 || (training.personal.length > 0 && held_back === 0));
 }
 
 /**
@@ -79,24 +51,22 @@ export function needsMeasurement(entries: readonly Entry[]): boolean {
  */
 export async function userResults(
   entries: readonly Entry[],
-  details: Details | null,
+  details: ClassResults | null,
   pause: () => Promise<void>,
 ): Promise<UserResults | null> {
-  const start = entries.find(({ type }) => type === 'run.started');
-  if (start === undefined) return null;
-  const { data } = parseJson(start.json, startedEvent, 'run.started');
-  if (data.config.kind === REGRESSION) return null;
+  const [data] = dataOf(entries, 'fedbus.run.started');
+  if (data === undefined || data.config.kind === REGRESSION) return null;
   const all = new Map<string, Labels>();
   for (const { user, labels } of dataOf(entries, 'fedbus.images.labelled')) if (!all.has(user)) all.set(user, labels);
   const attackers = new Set(data.attackers);
   const honest = [...all.keys()].filter((user) => !attackers.has(user)).sort();
   const labelled = { labels: new Map(honest.map((user) => [user, all.get(user)!])), hostile: all.size - honest.length };
-  const [personal, ditto] = [(data.config.training?.personal ?? []).length > 0, Boolean(data.config.training?.ditto)];
+  const [personal, ditto] = [data.config.training.personal.length > 0, data.config.training.ditto > 0];
   // With Ditto, clients predict with the shared model.
   if (data.config.held_back && !ditto) {
     const { provider, error_rate } = data.config.labelling;
     const results = await onHeldBack(entries, data.base_model.sha256, labelled, pause);
-    if (results !== null) return { ...results, personal, wrong_labels: provider === 'truth' ? (error_rate ?? 0) : 0 };
+    if (results !== null) return { ...results, personal, wrong_labels: provider === 'truth' ? error_rate : 0 };
   }
   // The events do not have the accuracy of personal models.
   if (personal || ditto) return null;
@@ -104,12 +74,12 @@ export async function userResults(
   return details === null || round === 0 ? null : byClass(labelled, details, round);
 }
 
-function dataOf<T extends NonNullable<Entry['event']>['type']>(entries: readonly Entry[], type: T): DataOf<T>[] {
+function dataOf<T extends EventType>(entries: readonly Entry[], type: T): DataOf<T>[] {
   return entries.flatMap(({ event }) => (event?.type === type ? [event.data as DataOf<T>] : []));
 }
 
 /** Weight the accuracies on the held-out examples by the classes of each user's labels. */
-function byClass(labelled: Labelled, { base, updated }: Details, round: number): UserResults | null {
+function byClass(labelled: Labelled, { base, updated }: ClassResults, round: number): UserResults | null {
   const sums = [...labelled.labels].map(([user, labels]): Sums => {
     let [measured, before, after] = [0, 0, 0];
     for (const label of labels) {
@@ -137,28 +107,29 @@ async function onHeldBack(
 ): Promise<UserResults | null> {
   const { labels } = labelled;
   let parsed = 0;
-  const parse = async <T>(...of: Parameters<typeof parseJson<T>>): Promise<T> => {
+  const parse = async <T>(entry: Entry, check: Check<T>): Promise<T> => {
     if (++parsed % PARSED_AT_ONCE === 0) await pause();
-    return parseJson(...of);
+    return fullData(entry, check);
   };
   const rounds = new Map([[base, 0]]);
   const heldBack = new Map<string, readonly number[]>();
-  const updates: { readonly user: string; readonly model: string; readonly json: string }[] = [];
-  for (const { event, json } of entries) {
+  const updates: { readonly user: string; readonly model: string; readonly entry: Entry }[] = [];
+  for (const entry of entries) {
+    const { event } = entry;
     if (event?.type === 'fedbus.model.published') {
       if (!rounds.has(event.data.model.sha256)) rounds.set(event.data.model.sha256, event.data.round);
     } else if (event?.type === 'fedbus.task.assigned') {
       const { user } = event.data;
       const all = labels.get(user);
       if (all === undefined || heldBack.has(user)) continue;
-      const { data } = await parse(json, assignedEvent, 'task.assigned');
+      const data = await parse(entry, Task);
       heldBack.set(
         user,
         all.flatMap((label, index) => (label !== null && data.labels[index] === null ? [index] : [])),
       );
     } else if (event?.type === 'fedbus.update.submitted') {
       const { user, base_model: model, metrics } = event.data;
-      if (labels.has(user) && metrics.predictions > 0) updates.push({ user, model, json });
+      if (labels.has(user) && metrics.predictions > 0) updates.push({ user, model, entry });
     }
   }
   const first = new Map(
@@ -178,8 +149,8 @@ async function onHeldBack(
       rounds.get(update.model) === round && first.has(update.user) ? [[update.user, update]] : [],
     ),
   );
-  const correct = async (user: string, json: string): Promise<number> => {
-    const { predictions } = (await parse(json, submittedEvent, 'update.submitted')).data.metrics;
+  const correct = async (user: string, entry: Entry): Promise<number> => {
+    const { predictions } = (await parse(entry, UpdateSubmitted)).metrics;
     return heldBack.get(user)!.filter((index) => predictions[index] === labels.get(user)![index]).length;
   };
   const sums: Sums[] = [];
@@ -187,7 +158,12 @@ async function onHeldBack(
     const [before, after] = [first.get(user), last.get(user)];
     if (before === undefined || after === undefined) sums.push([user, 0, 0, 0]);
     else {
-      sums.push([user, heldBack.get(user)!.length, await correct(user, before.json), await correct(user, after.json)]);
+      sums.push([
+        user,
+        heldBack.get(user)!.length,
+        await correct(user, before.entry),
+        await correct(user, after.entry),
+      ]);
     }
   }
   return resultsOf('held-back', round, labelled, sums);
@@ -214,3 +190,43 @@ function resultsOf(
     personal: false,
   };
 }
+
+export function summaryOf({ users, ...rest }: UserResults): UserSummary {
+  const weights = users.map(({ examples }) => examples);
+  return {
+    ...rest,
+    users: users.length,
+    better: users.filter(({ before, after }) => after > before).length,
+    worse: users.filter(({ before, after }) => after < before).length,
+    before: distribution(
+      users.map(({ before }) => before),
+      weights,
+    ),
+    after: distribution(
+      users.map(({ after }) => after),
+      weights,
+    ),
+    lowest: [...users].sort((a, b) => a.after - b.after).slice(0, Math.min(tenthOf(users.length), MOST_LISTED)),
+  };
+}
+
+function distribution(accuracies: readonly number[], weights: readonly number[]): Distribution {
+  const [count, tenth] = [accuracies.length, tenthOf(accuracies.length)];
+  const ordered = [...accuracies].sort((a, b) => a - b);
+  const mean = sum(accuracies) / count;
+  const histogram = new Array<number>(BINS).fill(0);
+  for (const accuracy of accuracies) histogram[Math.min(Math.trunc(accuracy * BINS), BINS - 1)]! += 1;
+  return {
+    mean,
+    weighted_mean: sum(accuracies.map((accuracy, index) => accuracy * weights[index]!)) / sum(weights),
+    standard_deviation: Math.sqrt(sum(accuracies.map((accuracy) => (accuracy - mean) * (accuracy - mean))) / count),
+    worst_tenth: sum(ordered.slice(0, tenth)) / tenth,
+    best_tenth: sum(ordered.slice(-tenth)) / tenth,
+    histogram,
+  };
+}
+
+/** Return how many users are a tenth of them, at least one. */
+const tenthOf = (users: number): number => Math.ceil(users / 10);
+
+const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);

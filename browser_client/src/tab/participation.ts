@@ -1,15 +1,15 @@
 /** This tab as a client: connects its trainer with the gateway. The module is loaded only in a tab that trains. */
 import { Client, type ClientView } from '../gateway/client';
 import { Connection, type ConnectionOptions } from '../gateway/connection';
-import { OwnGuesses } from './own_guesses';
-import { PageVersion } from './page_version';
-import { ScreenLock } from './screen_lock';
-import { rememberTraining, type Settings, socketUrl } from './settings';
+import type { Ref } from '../schemas/generated/protocol';
 import type { Guess, OwnExamples } from '../training/own_examples';
 import { RestartingWorker } from '../training/restarting_worker';
 import { WorkerTrainer } from '../training/trainer';
 import { TunedTrainer } from '../training/tuned_trainer';
-import type { Ref } from '../schemas/protocol';
+import { OwnGuesses } from './own_guesses';
+import { PageVersion } from './page_version';
+import { ScreenLock } from './screen_lock';
+import { rememberTraining, type Settings, socketUrl } from './settings';
 
 type GatewayMessage = Parameters<ConnectionOptions['onMessage']>[0];
 export type TabState = 'idle' | 'connecting' | 'waiting' | 'training' | 'paused' | 'error';

@@ -1,5 +1,5 @@
 /** The settings of this tab, read from its address: token, client name, gateway, threads and engine. */
-import { NAME } from '../schemas/protocol';
+import { NAME } from '../schemas/generated/constants';
 
 /** Thread counts in the order in which they are measured. The first is used if there is no time to measure others. */
 const THREADS = [2, 1, 4];

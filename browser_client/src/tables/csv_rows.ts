@@ -1,9 +1,9 @@
 /** Read the rows of a CSV file whose columns a run's table has, too. */
 import Papa from 'papaparse';
-import { categoryOf, encodeCell, isGap, plain } from './encode';
+import type { TableSchema } from '../schemas/generated/tables';
 import { textOf } from '../texts/decode';
-import { findDayFirst, findDecimal, type Notation, numberOf, withoutUnit } from './notation';
-import { type Column, isRequired, MS_PER_DAY, type TableSchema, timeOf } from './schema';
+import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
+import { findDayFirst, findDecimal, MS_PER_DAY, type Notation, numberOf, timeOf, withoutUnit } from './notation';
 
 /** A row in the notation of this page. The label is empty if the file has none. */
 export interface LabelledRow {
@@ -37,7 +37,7 @@ export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): C
   const labels = columnAt(label.name);
   const ofType = (type: Column['type']): readonly string[] =>
     columns.flatMap((column, at) => {
-      const unit = column.type === 'number' ? column.unit : null;
+      const unit = column.type === 'number' ? column.unit : '';
       return column.type === type ? cells[at]!.slice(header + 1).map((cell) => withoutUnit(cell, unit)) : [];
     });
   const decimal = findDecimal(ofType('number'), schema.decimal);

@@ -1,18 +1,18 @@
 /** Convert the cells of a row into the values of an example. Mirrors data/tables/encode.py. */
+import { GAPS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/safetensors';
-import { daysOf, type Notation, numberOf, PLAIN, withoutUnit } from './notation';
-import { type Column, MS_PER_DAY, type TableSchema, timeOf, widthOf } from './schema';
+import { daysOf, MS_PER_DAY, type Notation, numberOf, PLAIN, timeOf, withoutUnit } from './notation';
 
-/** Cells that mean that a value is missing, in lower case. The same lists are in data/tables/marks.py. */
-const GAPS = new Set(
-  ['', ...'na n/a n.a. #na <na> nan nat null \\n ? - -- – — .'.split(' ')].concat(
-    '#n/a #nv #null! #div/0! #value! #wert! #ref! #bezug! #name? #num! #zahl!'.split(' '),
-  ),
-);
-/** Further marks of gaps among numbers and dates. Among words, they are ordinary words. */
-const NONE = new Set('none nil k.a. missing unknown'.split(' '));
-const YES = new Set('yes true y t ja j wahr oui vrai sí si sì sim verdadero tak ano 1 1.0'.split(' '));
-const NO = new Set('no false n f nein nei nej nee falsch non faux não nao falso nie ne 0 0.0'.split(' '));
+export type Column = TableSchema['columns'][number];
+
+/** Return how many values of an example a column has. */
+export function widthOf(column: Column): number {
+  if (column.type === 'category') return column.categories.length + 1;
+  return column.type === 'number' ? column.width : 1;
+}
+
+/** Return whether a row must have a value in this column, because the schema does not replace missing ones. */
+export const isRequired = (column: Column): boolean => column.type !== 'category' && column.gap === null;
 
 /**
  * Return a text without blanks at its ends, in the usual form of each character. Japanese and Chinese keyboards write
@@ -28,7 +28,7 @@ export const plain = (text: string): string =>
 /** Return whether a cell is empty or has a mark for a missing value. */
 export function isGap(column: Column, cell: string): boolean {
   const word = plain(cell).toLowerCase();
-  return GAPS.has(word) || (column.type !== 'category' && NONE.has(word));
+  return GAPS.includes(word) || (column.type !== 'category' && NO_VALUE.includes(word));
 }
 
 /**
@@ -59,16 +59,10 @@ function valueOf(column: Exclude<Column, { type: 'category' }>, text: string, no
   if (column.type === 'number') return numberOf(withoutUnit(text, column.unit), notation.decimal);
   if (column.type === 'yes-no') {
     const word = text.toLowerCase();
-    return YES.has(word) ? 1 : NO.has(word) ? 0 : null;
+    return [...YES, '1', '1.0'].includes(word) ? 1 : [...NO, '0', '0.0'].includes(word) ? 0 : null;
   }
   const days = daysOf(text, notation.dayFirst);
   return days === null ? null : days - timeOf(column.first) / MS_PER_DAY;
-}
-
-/** Mean and deviation of each value of the training data. */
-export interface Standardisation {
-  readonly mean: readonly number[];
-  readonly deviation: readonly number[];
 }
 
 /**
@@ -78,7 +72,7 @@ export interface Standardisation {
 export function encodeRows(
   { columns }: Pick<TableSchema, 'columns'>,
   rows: readonly (readonly string[])[],
-  scaling: Standardisation | null,
+  scaling: Pick<Scaling, 'mean' | 'deviation'> | null,
   notation: Notation = PLAIN,
 ): Rows<Float32Array<ArrayBuffer>> {
   const size = columns.reduce((sum, column) => sum + widthOf(column), 0);

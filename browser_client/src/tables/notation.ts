@@ -1,5 +1,6 @@
 /** Read numbers and dates as people and spreadsheets write them. Mirrors data/tables/notation.py and dates.py. */
-import { MS_PER_DAY } from './schema';
+
+export const MS_PER_DAY = 86_400_000;
 
 /** The notation of a table: its decimal sign, and whether 05/01/2024 is the 5th of January. */
 export interface Notation {
@@ -34,7 +35,7 @@ export function numberOf(text: string, decimal: Notation['decimal']): number | n
 }
 
 /** Return a cell without the unit before or behind its number. Cells with other units stay as they are. */
-export function withoutUnit(cell: string, unit: string | null | undefined): string {
+export function withoutUnit(cell: string, unit: string): string {
   if (!unit) return cell;
   const rest = cell.startsWith(unit) ? cell.slice(unit.length) : cell;
   return (rest.endsWith(unit) ? rest.slice(0, -unit.length) : rest).trim();
@@ -143,4 +144,10 @@ export function findDayFirst(cells: readonly string[], usual: boolean): boolean 
     if (Math.max(Number(first), Number(second)) > 12) return Number(first) > 12;
   }
   return usual;
+}
+
+/** Return a date like 2024-05-31 in milliseconds since 1970. Years can have a sign and up to six digits. */
+export function timeOf(date: string): number {
+  const [, year, month, day] = /^(-?\d+)-(\d\d)-(\d\d)$/.exec(date)!;
+  return new Date(0).setUTCFullYear(Number(year), Number(month) - 1, Number(day));
 }

@@ -1,11 +1,6 @@
 /** Convert texts to classify into token ids. Mirrors data/texts.py. */
+import { PADDING } from '../schemas/generated/constants';
 import type { Rows } from '../training/safetensors';
-
-/** Marks the positions after the end of a short text. */
-export const PADDING = -1;
-
-/** Size of the vocabulary of texts whose tokens are bytes. No other common vocabulary has this size. */
-export const BYTES = 256;
 
 /** Return the token ids of a text, at most `length` of them. */
 export type Encoder = (text: string, length: number) => readonly number[];

@@ -5,8 +5,8 @@
  * Positions are integers in float64, which is exact far beyond 32 bits, so no table of rotations or zooms can overflow
  * them. `Math.floor(x / 2**k)` is the arithmetic shift `x >> k`.
  */
-import type { AugmentationSpec } from '../schemas/protocol';
-import { type Images, imageAt } from './safetensors';
+import type { AugmentationSpec } from '../schemas/generated/protocol';
+import { imageAt, type Images } from './safetensors';
 
 /** Largest height or width in pixels, so that positions also fit the 32-bit integers of other implementations. */
 const MAX_SIDE = 1024;

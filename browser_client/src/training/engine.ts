@@ -1,5 +1,5 @@
 /** The interface of a training engine, the program that computes predictions and training steps. */
-import type { Manifest } from './manifest';
+import type { Manifest } from '../schemas/generated/manifest';
 import type { Speed } from './speed';
 
 /** The contents of an engine's files, by their role in the manifest. */

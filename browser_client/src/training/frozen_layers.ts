@@ -1,9 +1,9 @@
 /** Runs a model's frozen layers, and reuses their results for examples that this device has processed before. */
 import { sha256Hex } from '../objects/digest';
 import type { Results } from '../objects/results';
-import type { Ref } from '../schemas/protocol';
+import type { Manifest } from '../schemas/generated/manifest';
+import type { Ref } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
-import type { Manifest } from './manifest';
 
 /** Roles of the graph with the frozen layers, and of the file that may have its weights. */
 const GRAPH = /^(half_)?prefix(_model)?$/;

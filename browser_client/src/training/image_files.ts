@@ -1,5 +1,5 @@
 /** Convert image files into the images that a model takes, as data/image_files.py does. */
-import type { Resizing } from './manifest';
+import type { Resizing } from '../schemas/generated/manifest';
 import type { Images } from './safetensors';
 
 /** The images that a model takes, and how they are made from larger ones. */
@@ -52,7 +52,7 @@ export async function toImages(files: readonly Blob[], target: Target, onBlack: 
 /** Return the height and width to which an image is resized before its centre is cropped to the size of `target`. */
 export function resizedSides(
   image: { readonly height: number; readonly width: number },
-  { height, width, resizing: { shortestEdge, whole } }: Target,
+  { height, width, resizing: { shortest_edge: shortestEdge, whole } }: Target,
 ): readonly [height: number, width: number] {
   if (shortestEdge === null) return whole ?? [height, width];
   const short = Math.min(image.height, image.width);

@@ -2,8 +2,8 @@
  * The interface of a kind of task, which the documentation calls task type. It defines what a user's examples are, how
  * to read the model's outputs, and what a training step is. It matches the Python interface in agents/core/learning.
  */
-import type { Task, TaskSpec } from '../schemas/protocol';
-import type { Manifest } from './manifest';
+import type { Manifest } from '../schemas/generated/manifest';
+import type { Task, TaskSpec } from '../schemas/generated/protocol';
 import { moduleName } from './module_name';
 import type { Images, Rows } from './safetensors';
 
@@ -61,9 +61,6 @@ export interface TaskKind {
 /** Each module in `kinds/` exports this function as `openKind`. It throws CheckError for a model of another kind. */
 export type OpenKind = (model: Manifest['model']) => TaskKind;
 
-/** The kind of a task whose spec does not name one. */
-const DEFAULT_KIND = 'image-classification';
-
 /** The client does not know this kind of task. */
 export class TaskKindError extends Error {
   override readonly name = 'TaskKindError';
@@ -74,8 +71,7 @@ const MODULES = import.meta.glob<OpenKind>('./kinds/*.ts', { eager: true, import
 const KINDS = new Map(Object.entries(MODULES).map(([path, open]) => [moduleName(path), open]));
 
 /** Return the kind that a spec names. Throws TaskKindError if `kinds/` has no such module. */
-export function kindOf(spec: Pick<TaskSpec, 'kind'>): OpenKind {
-  const name = spec.kind ?? DEFAULT_KIND;
+export function kindOf({ kind: name }: Pick<TaskSpec, 'kind'>): OpenKind {
   const open = KINDS.get(name);
   if (open !== undefined) return open;
   const known = [...KINDS.keys()].sort().join(', ');

@@ -5,7 +5,7 @@
  *
  * Each operation is rounded to float32. Factors are computed in double precision and rounded once.
  */
-import type { TaskSpec } from '../schemas/protocol';
+import type { TaskSpec } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
 
 const { fround } = Math;

@@ -1,8 +1,8 @@
 /**
  * Estimates the memory for training a model, so that a browser rejects a model that is too large before downloading it.
  */
-import type { Ref } from '../schemas/protocol';
-import type { Manifest } from './manifest';
+import type { Manifest } from '../schemas/generated/manifest';
+import type { Ref } from '../schemas/generated/protocol';
 
 /**
  * Bytes available to a model. WebAssembly can address 4 GiB, of which a tenth is left for code, stack and

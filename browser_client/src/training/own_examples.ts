@@ -2,7 +2,7 @@
  * Training on examples that the person at this browser has added. They replace one user's examples in each round. The
  * examples never leave the browser; the update trained on them does.
  */
-import type { Task, UpdateMetrics } from '../schemas/protocol';
+import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
 
 export interface OwnExamples {
   readonly run: string;

@@ -1,9 +1,10 @@
 /** Downloads the data that all tasks of a round share. */
 import type { ObjectStore } from '../objects/store';
 import { parseJson } from '../schemas/checks';
-import { type Ref, type TaskSpec, taskSpec } from '../schemas/protocol';
+import type { Manifest } from '../schemas/generated/manifest';
+import { type Ref, TaskSpec } from '../schemas/generated/protocol';
 import { kindOf, type TaskKind } from './kind';
-import { type Manifest, parseManifest } from './manifest';
+import { parseManifest } from './manifest';
 import { personalRanges, type Range, readVector } from './user_state';
 
 export interface RoundInputs {
@@ -43,10 +44,9 @@ export class Rounds {
 
   async #fetch(ref: Ref): Promise<RoundInputs> {
     const { objects } = this;
-    const decode = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
-    const spec = parseJson(decode(await objects.get(ref)), taskSpec, 'spec');
+    const spec = parseJson(await objects.get(ref), TaskSpec, 'spec');
     const openKind = kindOf(spec);
-    const manifest = parseManifest(decode(await objects.get(spec.artifacts)));
+    const manifest = parseManifest(await objects.get(spec.artifacts));
     await this.check(spec, manifest);
     objects.need('round', [spec.artifacts, spec.base_model, ...(spec.control === null ? [] : [spec.control])]);
     const bytes = await objects.get(spec.base_model, spec.run);

@@ -1,5 +1,5 @@
 /** Reads and writes shards. A shard is a safetensors file with the examples of one user in a single tensor. */
-import { CheckError, integer, list, literal, parseJson, record } from '../schemas/checks';
+import { CheckError, integer, list, literal, pair, parseJson, record } from '../schemas/checks';
 
 /** Images [count, height, width, channels], row-major. */
 export interface Images {
@@ -88,15 +88,11 @@ function readTensor(
   const entry = record({
     dtype: literal(dtype),
     shape: list(integer(0), axes, axes),
-    data_offsets: list(integer(0), 2, 2),
+    data_offsets: pair(integer(0)),
   });
-  const header = parseJson(
-    new TextDecoder().decode(file.subarray(8, 8 + headerBytes)),
-    record({ [name]: entry }),
-    'shard',
-  );
+  const header = parseJson(file.subarray(8, 8 + headerBytes), record({ [name]: entry }), 'shard');
   const { shape, data_offsets } = header[name]!;
-  const [start, end] = data_offsets as unknown as [number, number];
+  const [start, end] = data_offsets;
   const data = file.slice(8 + headerBytes + start, 8 + headerBytes + end);
   if (data.length !== shape.reduce((product, extent) => product * extent, BYTES[dtype])) {
     throw new CheckError(`shard: ${data.length} bytes for ${name} of shape [${shape.join(', ')}]`);

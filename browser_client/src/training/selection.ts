@@ -1,5 +1,5 @@
 /** Selects the examples to train on and forms batches, as agents/core/learning/selection.py does. */
-import type { Task, TaskSpec } from '../schemas/protocol';
+import type { Task, TaskSpec } from '../schemas/generated/protocol';
 import { mix, randomBits } from './augment';
 import type { Batch } from './kind';
 

@@ -3,17 +3,16 @@
  * current onnxruntime-web use this module.
  */
 import type * as Ort from 'onnxruntime-web';
+import { WEIGHTS_FILE } from '../schemas/generated/constants';
+import type { Manifest, StepSpec } from '../schemas/generated/manifest';
 import { type Engine, EngineError, type EngineFiles, messageOf } from './engine';
-import { inputShape, type Manifest } from './manifest';
+import { inputShape } from './manifest';
 import { forwardBatch } from './memory';
 import { softTargets } from './soft_targets';
 
-/** The file name that the graphs use for their constants. */
-const WEIGHTS_FILE = 'weights.safetensors';
 /** Results that stay in GPU memory until the next step. artifacts/graph_names.py describes all inputs and outputs. */
 const KEPT_ON_GPU = { new_parameters: 'gpu-buffer', new_state: 'gpu-buffer' } as const;
 
-type StepSpec = NonNullable<Manifest['step']>;
 type Feeds = Record<string, Ort.Tensor>;
 
 interface Sessions {

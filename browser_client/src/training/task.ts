@@ -1,6 +1,7 @@
 /** Trains one task, in the same steps as agents/core/learning/task.py. */
 import { CheckError } from '../schemas/checks';
-import { MAX_LOSSES, type Task, type TaskSpec, type UpdateMetrics } from '../schemas/protocol';
+import { MAX_LOSSES } from '../schemas/generated/constants';
+import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
 import { Features } from './features';
 import type { FrozenLayers } from './frozen_layers';

@@ -1,8 +1,8 @@
 /** The messages between the page and its training worker, and the class with which the page uses the worker. */
-import type { Ref, Task, TaskSpec, UpdateMetrics } from '../schemas/protocol';
+import type { Ref, Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import type { Exhibit } from './kind';
-import { RestartingWorker } from './restarting_worker';
 import type { Guess, OwnExamples } from './own_examples';
+import { RestartingWorker } from './restarting_worker';
 import type { TaskProgress } from './task';
 
 export interface TrainerSettings {
@@ -54,8 +54,8 @@ export type TrainerEvent =
       readonly tokenizer: Ref | null;
       readonly classes: readonly string[];
       readonly select: TaskSpec['select'];
-      /** The task type. Null means image classification. */
-      readonly kind: string | null;
+      /** The task type. */
+      readonly kind: string;
       /** True if the examples are the person's own examples, which are not reported to the gateway. */
       readonly own: boolean;
     }

@@ -4,8 +4,8 @@
  * trained parameter.
  */
 import { CheckError } from '../schemas/checks';
-import type { TaskSpec } from '../schemas/protocol';
-import type { Manifest } from './manifest';
+import type { Manifest } from '../schemas/generated/manifest';
+import type { TaskSpec } from '../schemas/generated/protocol';
 
 /** Positions of some parameters, as the first one and the one after the last. */
 export type Range = readonly [start: number, end: number];

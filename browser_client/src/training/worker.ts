@@ -1,10 +1,10 @@
 /** The training worker: passes the page's commands to a task runner. */
 import { authorizedFetch } from '../objects/authorized';
-import { EngineChoiceError, engines } from './choice';
 import { openObjectCache } from '../objects/cache';
 import { deviceResults } from '../objects/results';
 import { ObjectStore } from '../objects/store';
-import type { Ref } from '../schemas/protocol';
+import type { Ref } from '../schemas/generated/protocol';
+import { EngineChoiceError, engines } from './choice';
 import { TaskRunner } from './runner';
 import type { TrainerCommand, TrainerEvent, TrainerSettings } from './trainer';
 

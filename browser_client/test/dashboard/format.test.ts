@@ -1,6 +1,4 @@
 import { expect, test, vi } from 'vitest';
-import { aligned, tickTime } from '../../src/dashboard/parts/line_chart';
-import { countsOf, gridFor } from '../../src/dashboard/parts/user_grid';
 import {
   ageOf,
   asSentence,
@@ -17,16 +15,12 @@ import {
   toSignificant,
   userCells,
 } from '../../src/dashboard/format';
+import { aligned, tickTime } from '../../src/dashboard/parts/line_chart';
+import { countsOf, gridFor } from '../../src/dashboard/parts/user_grid';
+import { type ClientView, foldProgress, newRunView, type RunView } from '../../src/runs/run_view';
 import { differences, flatten, processedLabel, type RunStart, settingsOf } from '../../src/runs/settings_table';
-import type { Ref } from '../../src/schemas/protocol';
-import {
-  foldEvent,
-  foldProgress,
-  type ClientView,
-  newRunView,
-  type RunView,
-  type StoredEvent,
-} from '../../src/runs/run_view';
+import type { Ref } from '../../src/schemas/generated/protocol';
+import { foldStored, type StoredEvent } from '../runs/views';
 import { vectors } from '../vectors';
 
 const cases = vectors<{ name: string; run: string; entries: (StoredEvent | { progress: unknown })[] }[]>('run_views');
@@ -36,7 +30,7 @@ function after(name: string, entries: number): RunView {
   const vector = cases.find((candidate) => candidate.name === name)!;
   const view = newRunView(vector.run);
   for (const entry of vector.entries.slice(0, entries))
-    'progress' in entry ? foldProgress(view, entry.progress) : foldEvent(view, entry);
+    'progress' in entry ? foldProgress(view, entry.progress) : foldStored(view, entry);
   return view;
 }
 

@@ -6,9 +6,10 @@ test('a run of quantities is judged by R², all others by accuracy', () => {
   const [accuracy, r2] = [metricOf('vectors'), metricOf('regression')];
   expect([accuracy.text(0.742), accuracy.change(-0.031)]).toEqual(['74.2%', '−3.1']);
   expect([r2.text(0.742), r2.change(-0.031), r2.text(null)]).toEqual(['0.742', '−0.031', '–']);
-  expect(scoreText({ accuracy: 0.5, loss: 1 })).toBe('50.0%');
-  expect(scoreText({ accuracy: 0.5, loss: 1, mean_absolute_error: 3 })).toBe('R² 0.500');
-  expect([sharedName([]), sharedName(['regression']), sharedName([null, 'regression'])]).toEqual([
+  const score = { accuracy: 0.5, loss: 1, mean_absolute_error: null, backdoor: null };
+  expect(scoreText(score)).toBe('50.0%');
+  expect(scoreText({ ...score, mean_absolute_error: 3 })).toBe('R² 0.500');
+  expect([sharedName([]), sharedName(['regression']), sharedName(['image-classification', 'regression'])]).toEqual([
     'accuracy',
     'R²',
     'score',
@@ -29,7 +30,7 @@ test('the ranges of a quantity are read like classes', () => {
 });
 
 test('runs with different metrics share an axis without a unit', () => {
-  expect(sharedText([null, 'text'])(0.742)).toBe('74.2%');
+  expect(sharedText(['image-classification', 'text'])(0.742)).toBe('74.2%');
   expect(sharedText(['regression'])(0.742)).toBe('0.742');
-  expect(sharedText([null, 'regression'])(0.742)).toBe('0.742');
+  expect(sharedText(['image-classification', 'regression'])(0.742)).toBe('0.742');
 });

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { knownSettings } from '../../src/dashboard/pages/new_run';
 import { DataUpload } from '../../src/dashboard/uploads';
-import { GatewayError, type GatewayApi } from '../../src/gateway/api';
+import { type GatewayApi, GatewayError } from '../../src/gateway/api';
 
 test('a draft has no effect on fields that the form no longer has', () => {
   const fields = [{ name: 'rounds' }, { name: 'users' }];

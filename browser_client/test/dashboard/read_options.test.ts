@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { DataSummary } from '../../src/gateway/data';
 import { asking, fieldsFor, usedColumns, withColumn, withOption } from '../../src/dashboard/read_options';
+import type { DataSummary } from '../../src/schemas/generated/uploads';
 
 const column = (name: string): { name: string; type: string; content: string } => ({
   name,

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { shownColumns, type TableOrigin, UNKNOWN_ORIGIN } from '../../src/dashboard/units';
 import { parseJson } from '../../src/schemas/checks';
-import { tableSchema } from '../../src/tables/schema';
+import { TableSchema } from '../../src/schemas/generated/tables';
 
 const SCALING = { mean: [171.3, 41_250], deviation: [9.7, 13_500], columns: ['Größe', 'income'] };
 const LABEL = { type: 'classes', name: 'ill', classes: ['no', 'yes'] };
@@ -23,11 +23,11 @@ test('a row has its original columns: numbers in their units, words, dates and t
     { type: 'yes-no', name: 'smoker', gap: 0.25 },
     { type: 'number', name: 'pulse', low: 0, high: 200, width: 4 },
   ];
-  const schema = parseJson(JSON.stringify({ columns, label: LABEL, decimal: ',', day_first: true }), tableSchema, '');
+  const schema = parseJson(JSON.stringify({ columns, label: LABEL, decimal: ',', day_first: true }), TableSchema, '');
   const scaling = {
     mean: [41_250, 0.3, 0.5, 0.2, 700, 0.4, 60, 61, 62, 63],
     deviation: [13_500, 0.46, 0.5, 0.4, 900, 0.49, 9, 9, 9, 9],
-    columns: null,
+    columns: [],
   };
   const cells = (...values: number[]): readonly string[] => shown({ schema, scaling }, values).map(([, cell]) => cell);
   expect(cells(67_123, 0, 1, 0, 2, 1, 80, 81.5, 82, 83)).toEqual([
@@ -52,16 +52,14 @@ test('without a schema, each value is a column, in its original unit if that is 
   ]);
   expect(shown(origin, [160.5, 0]).map(([, cell]) => cell)).toEqual(['160.5', '0']);
   const names = [173, 1].map((_, at) => `value ${at + 1}`);
-  expect(shown({ schema: null, scaling: { ...SCALING, columns: null } }, [173, 1]).map(([name]) => name)).toEqual(
-    names,
-  );
+  expect(shown({ schema: null, scaling: { ...SCALING, columns: [] } }, [173, 1]).map(([name]) => name)).toEqual(names);
   expect(shown(UNKNOWN_ORIGIN, [5.1, -0.25, 1_987]).map(([, cell]) => cell)).toEqual(['5.1', '-0.25', '1987']);
 });
 
 test('a description of other examples is ignored', () => {
   const schema = parseJson(
     JSON.stringify({ columns: [{ type: 'yes-no', name: 'smoker' }], label: LABEL, decimal: '.', day_first: false }),
-    tableSchema,
+    TableSchema,
     '',
   );
   const example = Float32Array.of(1, 2, 3);

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { Client } from '../../src/gateway/client';
-import type { ServerMessage, UpdateMetrics } from '../../src/schemas/protocol';
+import type { ServerMessage, UpdateMetrics } from '../../src/schemas/generated/protocol';
 import type { Trainer, TrainerCommand, TrainerEvent } from '../../src/training/trainer';
 import { FakeNetwork, WELCOME } from '../fakes';
 
@@ -23,7 +23,7 @@ const SHOWN = {
   classes: ['x'],
   own: false,
   select: 'mismatched',
-  kind: null,
+  kind: 'image-classification',
 } as const;
 
 class FakeTrainer implements Trainer {

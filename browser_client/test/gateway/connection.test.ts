@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { ServerMessage } from '../../src/schemas/protocol';
+import type { ServerMessage } from '../../src/schemas/generated/protocol';
 import { FakeNetwork } from '../fakes';
 
 describe('the connection', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { type ClientMessage, encodeWhole, type UpdateMetrics } from '../../src/schemas/protocol';
-import { Upload, WINDOW, type UploadChannel } from '../../src/gateway/upload';
+import { encodeWhole, Upload, type UploadChannel, WINDOW } from '../../src/gateway/upload';
+import type { ClientMessage, UpdateMetrics } from '../../src/schemas/generated/protocol';
 
 const METRICS: UpdateMetrics = {
   predictions: [1],

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { afterEach, describe, expect, test } from 'vitest';
 import type { ObjectCache } from '../../src/objects/cache';
 import { ObjectStore } from '../../src/objects/store';
-import type { Ref } from '../../src/schemas/protocol';
+import type { Ref } from '../../src/schemas/generated/protocol';
 import { memoryCache, MemoryStore } from '../fakes';
 
 const DATA = Buffer.from(Array.from({ length: 300_000 }, (_, k) => (k * 7) % 251));

@@ -19,7 +19,7 @@ test('the losses of a long training are spread over its steps, whose number is u
     [1.6, 1],
     [100, 1],
   ]);
-  expect(lossCurve(null, 2, 1).points).toEqual([
+  expect(lossCurve([], 2, 1).points).toEqual([
     [0, 2],
     [100, 1],
   ]);

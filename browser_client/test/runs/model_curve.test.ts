@@ -10,7 +10,7 @@ function runOf(...models: readonly (readonly [number, number | null])[]): RunVie
   const view = newRunView('run');
   Object.assign(view, { started_at: at(0), base: { accuracy: 0.5, loss: 2 } });
   for (const [index, [second, accuracy]] of models.entries()) {
-    const score = accuracy === null ? null : { accuracy, loss: 1 };
+    const score = accuracy === null ? null : { accuracy, loss: 1, mean_absolute_error: null, backdoor: null };
     const times: Partial<RoundView> = { started_at: at(100 + index), published_at: at(second), score };
     view.rounds.set(index + 1, Object.assign(newRoundView(index + 1), times));
   }

@@ -1,8 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { idsOf } from '../../src/runs/entry';
 import { Playback } from '../../src/runs/playback';
-import { foldEvent, newRunView, runJson, type StoredEvent } from '../../src/runs/run_view';
+import { newRunView } from '../../src/runs/run_view';
 import { vectors } from '../vectors';
+import { foldStored, runJson, shownOf, type StoredEvent } from './views';
 
 interface Case {
   readonly name: string;
@@ -50,7 +51,7 @@ describe('a playback', () => {
     const events = eventsOf(vector);
     const expected = events.map((_, at) => {
       const view = newRunView(vector.run);
-      for (const event of events.slice(0, at + 1)) foldEvent(view, event);
+      for (const event of events.slice(0, at + 1)) foldStored(view, event);
       return json(runJson(view));
     });
     expect(json(runJson(playback.view))).toEqual(expected.at(-1));
@@ -75,7 +76,7 @@ describe('a playback', () => {
       }
     }
     expect(playback.entries).toHaveLength(eventsOf(vector).length);
-    expect(json(runJson(playback.view))).toEqual(vector.views.at(-1)!.view);
+    expect(json(runJson(playback.view))).toEqual(shownOf(vector.views.at(-1)!.view));
   });
 
   test('stops processing when its time is up', () => {

@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { readRecording } from '../../src/runs/recording_file';
-import { runJson } from '../../src/runs/run_view';
 import { vectors } from '../vectors';
+import { runJson, shownOf } from './views';
 
 const file = readFileSync(new URL('../../../tests/replay/small_run.jsonl.gz', import.meta.url));
 const lines = gunzipSync(file).toString().split('\n');
@@ -21,7 +21,7 @@ describe('a recording', () => {
       const { playback, objects } = await readRecording(bytes);
       while (playback.work(5));
       const expected = cases.find(({ run }) => run === playback.run)!;
-      expect(JSON.parse(JSON.stringify(runJson(playback.view)))).toEqual(expected.views.at(-1)!.view);
+      expect(JSON.parse(JSON.stringify(runJson(playback.view)))).toEqual(shownOf(expected.views.at(-1)!.view));
       expect(objects.size).toBe(19);
     }
   });

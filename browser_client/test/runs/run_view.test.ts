@@ -1,17 +1,8 @@
 import { describe, expect, test } from 'vitest';
-import { kindOf } from '../../src/runs/engine_kind';
 import { about, type TimeLeft, timeLeft } from '../../src/runs/pace';
-import {
-  accuracyByRound,
-  currentRound,
-  foldEvent,
-  foldProgress,
-  newRunView,
-  runJson,
-  type RunView,
-  type StoredEvent,
-} from '../../src/runs/run_view';
+import { accuracyByRound, currentRound, foldProgress, newRunView, type RunView } from '../../src/runs/run_view';
 import { vectors } from '../vectors';
+import { foldStored, runJson, shownOf, type StoredEvent } from './views';
 
 /** The expected time that round and run still take at `now`. All are in seconds. */
 interface Left extends TimeLeft {
@@ -29,7 +20,7 @@ const cases = vectors<Case[]>('run_views');
 
 function take(view: RunView, entry: Case['entries'][number]): void {
   if ('progress' in entry) foldProgress(view, entry.progress);
-  else foldEvent(view, entry);
+  else foldStored(view, entry);
 }
 
 /** Round to tenths of a second, because JavaScript's times have no microseconds. */
@@ -50,7 +41,9 @@ describe('the view of a run', () => {
     for (let taken = 0; taken <= entries.length; taken += 1) {
       if (taken > 0) take(view, entries[taken - 1]!);
       if (!expected.has(taken)) continue;
-      expect(JSON.parse(JSON.stringify(runJson(view))), `after ${taken} entries`).toEqual(expected.get(taken)!.view);
+      expect(JSON.parse(JSON.stringify(runJson(view))), `after ${taken} entries`).toEqual(
+        shownOf(expected.get(taken)!.view),
+      );
       const { left } = expected.get(taken)!;
       if (left !== undefined) {
         const { now, ...times } = left;
@@ -77,23 +70,23 @@ describe('the view of a run', () => {
     const typeOf = ({ event }: StoredEvent): string => (event as { type: string }).type;
     const last = events.filter((event) => typeOf(event) === 'fedbus.model.evaluated').at(-1)!;
     const view = newRunView(run);
-    for (const event of events) if (event !== last) foldEvent(view, event);
+    for (const event of events) if (event !== last) foldStored(view, event);
     const endedAt = view.last_at;
     expect(view.status).toBe('completed');
     expect(accuracyByRound(view).has(2)).toBe(false);
-    expect(foldEvent(view, { ...last, sequence: 999, time: '2030-01-01T00:00:00Z' })).toBe(true);
+    expect(foldStored(view, { ...last, sequence: 999, time: '2030-01-01T00:00:00Z' })).toBe(true);
     expect([accuracyByRound(view).get(2), view.last_at]).toEqual([0.75, endedAt]);
   });
 
   test.each([
     [undefined, null],
-    [{}, { devices: null }],
+    [{}, { devices: '' }],
     [{ devices: 'phones, slow=0.2', later: 1 }, { devices: 'phones, slow=0.2' }],
   ])('knows whether the run was simulated: %j', (simulated, expected) => {
     const { run, entries } = cases.find(({ name }) => name === 'a whole run')!;
     const started = entries[0] as StoredEvent & { readonly event: { readonly data: object } };
     const view = newRunView(run);
-    foldEvent(view, { ...started, event: { ...started.event, data: { ...started.event.data, simulated } } });
+    foldStored(view, { ...started, event: { ...started.event, data: { ...started.event.data, simulated } } });
     expect([view.status, view.simulated]).toEqual(['labelling', expected]);
   });
 
@@ -101,21 +94,14 @@ describe('the view of a run', () => {
     const view = folded('every event twice');
     const before = JSON.stringify(runJson(view));
     const event = (type: string, data: unknown): StoredEvent => ({ sequence: 999, time: '', event: { type, data } });
-    expect(foldEvent(view, event('fedbus.coffee.made', { run: view.run }))).toBe(false);
-    expect(foldEvent(view, event('constructor', { run: view.run }))).toBe(false);
+    expect(foldStored(view, event('fedbus.coffee.made', { run: view.run }))).toBe(false);
+    expect(foldStored(view, event('fedbus.constructor', { run: view.run }))).toBe(false);
     const damaged = expect.objectContaining({ name: 'CheckError' }) as unknown;
-    expect(() => foldEvent(view, event('fedbus.round.planned', { run: view.run, round: 2 }))).toThrow(damaged);
+    expect(() => foldStored(view, event('fedbus.round.planned', { run: view.run, round: 2 }))).toThrow(damaged);
     expect(() => foldProgress(view, { run: view.run, round: 'one' })).toThrow(damaged);
     expect(JSON.stringify(runJson(view))).toBe(before);
   });
 });
-
-test.each(vectors<{ engine: string; kind: string }[]>('engine_kinds'))(
-  'the engine "$engine" has the kind $kind',
-  ({ engine, kind }) => {
-    expect(kindOf(engine)).toBe(kind);
-  },
-);
 
 test.each([
   [0, 'about 10 s'],

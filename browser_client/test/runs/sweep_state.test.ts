@@ -1,15 +1,7 @@
 import { expect, test } from 'vitest';
-import {
-  bestEntry,
-  measureName,
-  shareDone,
-  shownMeasures,
-  spreadOf,
-  type SweepRun,
-  type SweepState,
-  sweepState,
-} from '../../src/runs/sweep_state';
+import { bestEntry, measureName, shareDone, shownMeasures, spreadOf } from '../../src/runs/sweep_state';
 import { parseJson } from '../../src/schemas/checks';
+import { type SweepRun, SweepState } from '../../src/schemas/generated/results';
 
 const run = (seed: number, state: SweepRun['state'], round: number, final: number | null): SweepRun => ({
   seed,
@@ -40,7 +32,7 @@ const sweep: SweepState = {
 };
 
 test('a state is read as it was written', () => {
-  expect(parseJson(JSON.stringify(sweep), sweepState, 'sweep')).toEqual(sweep);
+  expect(parseJson(JSON.stringify(sweep), SweepState, 'sweep')).toEqual(sweep);
 });
 
 test('the best entry has the highest mean of its finished seeds', () => {
@@ -63,7 +55,7 @@ test('the chosen measure decides which entry is the best, and has a column', () 
 
 test('a state of an earlier version ranks by the final score', () => {
   const { measure: _, ...old } = sweep;
-  expect(parseJson(JSON.stringify(old), sweepState, 'sweep').measure).toBe('final');
+  expect(parseJson(JSON.stringify(old), SweepState, 'sweep').measure).toBe('final');
 });
 
 test('a running run counts with its rounds', () => {

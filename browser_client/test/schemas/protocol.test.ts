@@ -1,15 +1,9 @@
-import { describe, expect, test } from 'vitest';
-import { parseJson } from '../../src/schemas/checks';
-import { parseManifest } from '../../src/training/manifest';
-import {
-  type ClientMessage,
-  encodeChunk,
-  encodeWhole,
-  parseServerMessage,
-  taskSpec,
-  type WholeUpdate,
-} from '../../src/schemas/protocol';
 import { readFileSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
+import { encodeChunk, encodeWhole } from '../../src/gateway/upload';
+import { parseJson } from '../../src/schemas/checks';
+import { type ClientMessage, ServerMessage, TaskSpec, type WholeUpdate } from '../../src/schemas/generated/protocol';
+import { parseManifest } from '../../src/training/manifest';
 import { bytes, vectors } from '../vectors';
 
 interface Samples {
@@ -20,6 +14,7 @@ interface Samples {
   whole: { update: WholeUpdate; data: string; frame: string };
 }
 
+const parseServerMessage = (body: string): ServerMessage => parseJson(body, ServerMessage, 'message');
 const samples = vectors<Samples>('protocol');
 const assignment = samples.server.find(({ type }) => type === 'assignment')!;
 
@@ -32,8 +27,8 @@ describe('protocol', () => {
   });
 
   test('parses a task spec as the dispatcher writes it', () => {
-    const spec = parseJson(JSON.stringify(samples.spec), taskSpec, 'spec');
-    const steps = { kind: null, select: 'mismatched', batch_size: null, time_limit_s: null };
+    const spec = parseJson(JSON.stringify(samples.spec), TaskSpec, 'spec');
+    const steps = { kind: 'image-classification', select: 'mismatched', batch_size: null, time_limit_s: null };
     const methods = { momentum: 0, weight_decay: 0, proximal: 0, personal: [], ditto: 0 };
     const defaults = { ...steps, ...methods, has_control: false, control: null };
     expect({ ...defaults, ...samples.spec }).toMatchObject(spec as unknown as Record<string, unknown>);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { NAME } from '../../src/schemas/protocol';
-import { readSettings, type Settings, socketUrl, type BrowserEnvironment } from '../../src/tab/settings';
+import { NAME } from '../../src/schemas/generated/constants';
+import { type BrowserEnvironment, readSettings, type Settings, socketUrl } from '../../src/tab/settings';
 
 function memory(): BrowserEnvironment['session'] {
   const kept = new Map<string, string>();

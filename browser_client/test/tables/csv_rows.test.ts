@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { parseJson } from '../../src/schemas/checks';
+import { TableSchema } from '../../src/schemas/generated/tables';
 import { readCsv } from '../../src/tables/csv_rows';
-import { tableSchema } from '../../src/tables/schema';
 
 const columns = [
   { type: 'number', name: 'age', low: 20, high: 89 },
@@ -10,7 +10,7 @@ const columns = [
   { type: 'yes-no', name: 'smoker', gap: 0.4 },
 ];
 const label = { type: 'classes', name: 'ill', classes: ['no', 'yes'] };
-const schema = parseJson(JSON.stringify({ columns, label, decimal: '.', day_first: false }), tableSchema, '');
+const schema = parseJson(JSON.stringify({ columns, label, decimal: '.', day_first: false }), TableSchema, '');
 const read = (text: string, like = schema) => readCsv('new.csv', new TextEncoder().encode(text), like);
 
 describe('a CSV file', () => {
@@ -49,7 +49,7 @@ describe('a CSV file', () => {
   });
 
   test('has quantities in the notation of its numbers', () => {
-    const price = { type: 'quantity' as const, name: 'price', low: 1, high: 2, levels: [1, 2], unit: null };
+    const price = { type: 'quantity' as const, name: 'price', low: 1, high: 2, levels: [1, 2], unit: '' };
     const text = 'age;job;since;smoker;price\n1,5;cook;2020-01-01;no;1.234,5\n1,5;cook;2020-01-01;no;?\n';
     expect(read(text, { ...schema, label: price }).rows.map((row) => row.label)).toEqual(['1234.5', '']);
   });

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { parseJson } from '../../src/schemas/checks';
+import { TableSchema } from '../../src/schemas/generated/tables';
 import { readCsv } from '../../src/tables/csv_rows';
-import { encodeCell, encodeRows } from '../../src/tables/encode';
-import { type Column, tableSchema } from '../../src/tables/schema';
+import { type Column, encodeCell, encodeRows } from '../../src/tables/encode';
 import { vectors } from '../vectors';
 
 interface TableVectors {
@@ -34,7 +34,7 @@ describe('the browser encodes as data/tables/encode.py does', () => {
   });
 
   test('a file, with gaps, unknown words and standardised values', () => {
-    const schema = parseJson(JSON.stringify(file.schema), tableSchema, 'schema');
+    const schema = parseJson(JSON.stringify(file.schema), TableSchema, 'schema');
     const { rows, problem } = readCsv('people.csv', new TextEncoder().encode(file.text), schema);
     expect(problem).toBe('');
     expect(rows.map(({ label }) => label)).toEqual(file.labels);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { augment, mix } from '../../src/training/augment';
 import { sha256Hex } from '../../src/objects/digest';
-import type { AugmentationSpec } from '../../src/schemas/protocol';
+import type { AugmentationSpec } from '../../src/schemas/generated/protocol';
+import { augment, mix } from '../../src/training/augment';
 import { bytes, pattern, vectors } from '../vectors';
 
 interface Case {

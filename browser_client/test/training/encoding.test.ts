@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { EncodingError, encodeUpdate } from '../../src/training/encoding';
+import { encodeUpdate, EncodingError } from '../../src/training/encoding';
 import { bytes, floats, vectors } from '../vectors';
 
 interface Case {

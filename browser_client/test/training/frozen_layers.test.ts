@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { MemoryResults } from '../../src/objects/results';
-import type { Manifest } from '../../src/training/manifest';
+import type { Manifest } from '../../src/schemas/generated/manifest';
 import { FrozenLayers, nameLayers } from '../../src/training/frozen_layers';
 
 /** Frozen layers that return the double of each value, and record the inputs that they process. */

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { filesOf, inputShape, offered, ORT_TRAINING, parseManifest } from '../../src/training/manifest';
+import { ORT_TRAINING } from '../../src/schemas/generated/constants';
+import { filesOf, inputShape, offered, parseManifest, resizingOf } from '../../src/training/manifest';
 
 const SHIPPED = JSON.parse(
   readFileSync(new URL('../../../artifacts/default/manifest.json', import.meta.url), 'utf-8'),
@@ -72,14 +73,14 @@ describe('a manifest', () => {
   });
 
   test('says how images are resized, or has only the settings of an image processor', () => {
-    const resizing = (base: object) => parsed({ base }).base.resizing;
+    const resizing = (base: object) => resizingOf(parsed({ base }));
     const steps = { resample: 3, shortest_edge: null, whole: [40, 72] };
     const processor = { size: { shortest_edge: 256 } };
-    expect(resizing({ resizing: steps, processor })).toEqual({ shortestEdge: null, whole: [40, 72] });
-    expect(resizing({ resizing: { ...steps, shortest_edge: 248, whole: null }, processor }).shortestEdge).toBe(248);
-    expect(resizing({ processor })).toEqual({ shortestEdge: 256, whole: null });
-    expect(resizing({ processor: { size: 224 } })).toEqual({ shortestEdge: null, whole: null });
-    expect(resizing({})).toEqual({ shortestEdge: null, whole: null });
+    expect(resizing({ resizing: steps, processor })).toEqual({ shortest_edge: null, whole: [40, 72] });
+    expect(resizing({ resizing: { ...steps, shortest_edge: 248, whole: null }, processor }).shortest_edge).toBe(248);
+    expect(resizing({ processor })).toEqual({ shortest_edge: 256, whole: null });
+    expect(resizing({ processor: { size: 224 } })).toEqual({ shortest_edge: null, whole: null });
+    expect(resizing({})).toEqual({ shortest_edge: null, whole: null });
   });
 
   test('that lacks a listed file is rejected', () => {

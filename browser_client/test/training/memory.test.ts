@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { Manifest } from '../../src/training/manifest';
+import type { Manifest } from '../../src/schemas/generated/manifest';
 import { forwardBatch, memoryNeed, whyTooLarge } from '../../src/training/memory';
 
 const file = (size: number) => ({ size, sha256: 'a'.repeat(64) });
@@ -12,7 +12,7 @@ function manifest(memory: Manifest['memory'], split = false): Manifest {
     version: 1,
     name: 'vit',
     model: { image_size: 4, channels: 1, classes: ['a', 'b'], mean: [0.5], std: [0.5] },
-    base: { resizing: { shortestEdge: null, whole: null } },
+    base: null,
     inputs: ['x', 'y'],
     outputs: ['loss', 'logits'],
     label_smoothing: 0,
@@ -29,7 +29,7 @@ function manifest(memory: Manifest['memory'], split = false): Manifest {
       suffix_eval_model: suffix,
       suffix_checkpoint: suffix,
     },
-    engines: null,
+    engines: {},
     prefix: split ? { input: 'x', output: 'h', shape: [3] } : null,
     step: null,
     memory,

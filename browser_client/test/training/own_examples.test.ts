@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
+import type { Task, UpdateMetrics } from '../../src/schemas/generated/protocol';
 import { bestGuesses, withoutExampleData } from '../../src/training/own_examples';
 import { readImages, writeImages } from '../../src/training/safetensors';
-import type { Task, UpdateMetrics } from '../../src/schemas/protocol';
 
 test('the most probable classes of each image come first, with their probabilities', () => {
   const [first, second] = bestGuesses(new Float32Array([0, 1, 2, 3, 5, 5, 5, 5]), 2, 4);

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
+import { MAX_RETRIES, retryDelayMs, withRetries } from '../../src/objects/retry';
 import { RestartingWorker, type WorkerLike } from '../../src/training/restarting_worker';
-import { MAX_RETRIES, withRetries, retryDelayMs } from '../../src/objects/retry';
 
 class FakeWorker implements WorkerLike {
   onmessage: WorkerLike['onmessage'] = null;

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import type { Engine, EngineMaker } from '../../src/training/engine';
 import { MemoryResults } from '../../src/objects/results';
 import { ObjectStore } from '../../src/objects/store';
-import type { Ref, Task } from '../../src/schemas/protocol';
+import type { Ref, Task } from '../../src/schemas/generated/protocol';
+import type { Engine, EngineMaker } from '../../src/training/engine';
 import { type RunnerOptions, TaskRunner } from '../../src/training/runner';
 import type { TrainerEvent } from '../../src/training/trainer';
 import { memoryCache } from '../fakes';

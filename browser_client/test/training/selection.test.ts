@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { predictBatchSize, choose, argmax, shuffledBatches } from '../../src/training/selection';
+import { argmax, choose, predictBatchSize, shuffledBatches } from '../../src/training/selection';
 
 describe('the examples to train on', () => {
   test('are the misclassified ones, or all that have a label, in their order', () => {

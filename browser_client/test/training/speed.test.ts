@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { measureGflops, PRODUCTS, formatSpeed } from '../../src/training/speed';
+import { formatSpeed, measureGflops, PRODUCTS } from '../../src/training/speed';
 import { vectors } from '../vectors';
 
 class Tensor {

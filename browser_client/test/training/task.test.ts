@@ -1,17 +1,23 @@
 import { afterEach, describe, expect, test, vi } from 'vitest';
+import { parseJson } from '../../src/schemas/checks';
+import { type Task, TaskSpec } from '../../src/schemas/generated/protocol';
 import { augment } from '../../src/training/augment';
 import type { Engine } from '../../src/training/engine';
 import { kindOf } from '../../src/training/kind';
 import { pixelTable, toPixelValues } from '../../src/training/pixels';
-import { parseJson } from '../../src/schemas/checks';
-import { type Task, type TaskSpec, taskSpec } from '../../src/schemas/protocol';
 import type { Images } from '../../src/training/safetensors';
 import { REPORT_MS, runTask, type TaskInputs, type TaskProgress } from '../../src/training/task';
 import { shardOf, vectors } from '../vectors';
 
-const SPEC = parseJson(JSON.stringify(vectors<{ spec: unknown }>('protocol').spec), taskSpec, 'spec');
+const SPEC = parseJson(JSON.stringify(vectors<{ spec: unknown }>('protocol').spec), TaskSpec, 'spec');
 const TABLE = pixelTable([0.5], [0.5]);
-const KIND = kindOf({ kind: null })({ image_size: 6, channels: 1, classes: ['a', 'b', 'c'], mean: [0.5], std: [0.5] });
+const KIND = kindOf({ kind: 'image-classification' })({
+  image_size: 6,
+  channels: 1,
+  classes: ['a', 'b', 'c'],
+  mean: [0.5],
+  std: [0.5],
+});
 const BASE = Float32Array.of(1, 2, 3);
 const data = Uint8Array.from({ length: 5 * 36 }, (_, k) => (k * 31) % 256);
 const IMAGES: Images = { count: 5, height: 6, width: 6, channels: 1, data };

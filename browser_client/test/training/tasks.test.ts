@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
+import { parseJson } from '../../src/schemas/checks';
+import type { Manifest } from '../../src/schemas/generated/manifest';
+import { type Task, TaskSpec } from '../../src/schemas/generated/protocol';
 import type { Engine } from '../../src/training/engine';
 import { kindOf } from '../../src/training/kind';
-import type { Manifest } from '../../src/training/manifest';
 import { runTask, type TaskProgress } from '../../src/training/task';
-import { parseJson } from '../../src/schemas/checks';
-import { type Task, taskSpec } from '../../src/schemas/protocol';
 import { bytes, floats, vectors } from '../vectors';
 
 interface Step {
@@ -53,7 +53,7 @@ class RecordingEngine implements Engine {
 
 describe('a task has the same steps as in Python', () => {
   test.each(vectors<Case[]>('tasks'))('$name', async (example) => {
-    const spec = parseJson(JSON.stringify(example.spec), taskSpec, 'spec');
+    const spec = parseJson(JSON.stringify(example.spec), TaskSpec, 'spec');
     const kind = kindOf(spec)(example.model);
     const ref = { size: 1, sha256: 'a'.repeat(64) };
     const task: Task = {

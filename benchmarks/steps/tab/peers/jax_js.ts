@@ -1,10 +1,11 @@
 /** jax-js on WebAssembly. The whole step, with gradient and update, is one compiled function. */
 import type { Array as JaxArray } from '@jax-js/jax';
-import type * as Jax from '@jax-js/jax';
+import type { Manifest } from '../../../../browser_client/src/schemas/generated/manifest';
 import type { Engine, EngineFiles } from '../../../../browser_client/src/training/engine';
-import { inputShape, type Manifest } from '../../../../browser_client/src/training/manifest';
+import { inputShape } from '../../../../browser_client/src/training/manifest';
 import { type Library, type ModelSpec, outputs } from '../models';
-import { causalMask, specOf, frozenOf, joined, targetsOf, trainedOf, type PeerMaker, type Weight } from '../peer';
+import { causalMask, frozenOf, joined, type PeerMaker, specOf, targetsOf, trainedOf, type Weight } from '../peer';
+import type * as Jax from '@jax-js/jax';
 
 export const ENGINE: PeerMaker = {
   // The manifest lists the files to load under this name.

@@ -1,9 +1,9 @@
 /** Add own images for a model that classifies images. */
 import type { JSX } from 'preact';
 import { useEffect, useMemo } from 'preact/hooks';
-import { sidesOf } from '../../schemas/image_size';
+import type { ImageSpec, Manifest } from '../../schemas/generated/manifest';
 import { toImages } from '../../training/image_files';
-import type { Manifest } from '../../training/manifest';
+import { resizingOf, sidesOf } from '../../training/manifest';
 import { readImages, writeImages } from '../../training/safetensors';
 import { useModel } from '../context';
 import { shortList } from '../format';
@@ -13,14 +13,12 @@ import { ImageCanvas } from '../parts/image_canvas';
 import type { OwnList } from './examples';
 import { OwnTraining } from './training';
 
-type ImageModel = Extract<Manifest['model'], { image_size: unknown }>;
-
-export function OwnImages(props: { name: string; run: OpenRun; manifest: Manifest; images: ImageModel }): JSX.Element {
+export function OwnImages(props: { name: string; run: OpenRun; manifest: Manifest; images: ImageSpec }): JSX.Element {
   const { name, run, manifest, images } = props;
   const model = useModel();
   const { own } = model;
   const [height, width] = sidesOf(images.image_size);
-  const target = { height, width, channels: images.channels, resizing: manifest.base.resizing };
+  const target = { height, width, channels: images.channels, resizing: resizingOf(manifest) };
   const isGrey = target.channels === 1;
   const invertLight = isGrey && own.invertLight;
   const format = JSON.stringify({ ...target, invertLight });

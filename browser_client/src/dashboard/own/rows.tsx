@@ -1,14 +1,13 @@
 /** Add own rows for a model that was trained on a table: type one, or drop a CSV file with the same columns. */
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
+import type { Scaling, TableSchema } from '../../schemas/generated/tables';
+import { type Column, encodeRows, isRequired } from '../../tables/encode';
 import { writeVectors } from '../../training/safetensors';
-import { encodeRows } from '../../tables/encode';
-import { type Column, isRequired, type TableSchema } from '../../tables/schema';
 import { useModel } from '../context';
 import type { OpenRun } from '../model';
 import { FileButton } from '../parts/file_button';
 import { ExternalText } from '../parts/small';
-import type { Scaling } from '../units';
 import type { OwnList, Row } from './examples';
 import { nearest, OwnTraining } from './training';
 

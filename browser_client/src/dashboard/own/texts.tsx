@@ -1,24 +1,23 @@
 /** Add own texts for a model that classifies texts: write one, or add a file with a text in each line. */
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import { type Manifest, TOKENIZER } from '../../training/manifest';
-import { writeTokens } from '../../training/safetensors';
+import { BYTES, TOKENIZER } from '../../schemas/generated/constants';
+import type { Manifest, TextClassifierSpec } from '../../schemas/generated/manifest';
 import { textOf } from '../../texts/decode';
-import { BYTES, encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
+import { encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
+import { writeTokens } from '../../training/safetensors';
 import { useLoaded, useModel } from '../context';
-import type { OpenRun } from '../model';
 import { shortList } from '../format';
+import type { OpenRun } from '../model';
 import { FileButton } from '../parts/file_button';
 import type { OwnList } from './examples';
 import { OwnTraining } from './training';
-
-type TextClassifier = Extract<Manifest['model'], { vocabulary: number }>;
 
 export function OwnTexts(props: {
   name: string;
   run: OpenRun;
   manifest: Manifest;
-  texts: TextClassifier;
+  texts: TextClassifierSpec;
 }): JSX.Element {
   const { name, run, manifest, texts } = props;
   const own = useModel().own.texts;

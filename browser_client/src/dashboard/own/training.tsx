@@ -1,13 +1,12 @@
 /** Check the model's predictions for own examples, correct them, and train on the result. All kinds of examples share this. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
-import type { Guess } from '../../training/own_examples';
-import type { Ref } from '../../schemas/protocol';
 import { trainsOnAll } from '../../runs/settings_table';
+import type { Guess } from '../../training/own_examples';
 import { runStartOf, useModel } from '../context';
+import { percent, quantity } from '../format';
 import type { OpenRun } from '../model';
 import { Card } from '../parts/small';
-import { percent, quantity } from '../format';
 import type { OwnList } from './examples';
 
 /** The kinds of examples that a person can add, in the words of the page. */
@@ -36,7 +35,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const participation = model.tab?.participation ?? null;
   const guesses = participation?.guessesFor(name, own.shard) ?? null;
   const isTraining = model.own.isTraining(name, own);
-  const planned = run.playback.latest('round.planned');
+  const planned = run.playback.latestData('fedbus.round.planned') ?? null;
 
   useEffect(() => {
     // In this view, dropped files are examples and not recordings.
@@ -48,9 +47,8 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   useEffect(() => {
     const { shard } = own;
     if (shard === null || planned === null) return;
-    const { spec } = (JSON.parse(planned.json) as { data: { spec: Ref } }).data;
-    void model.tab!.load().then((loaded) => loaded.guess(name, spec, shard));
-  }, [own.shard, planned?.id]);
+    void model.tab!.load().then((loaded) => loaded.guess(name, planned.spec, shard));
+  }, [own.shard, planned]);
 
   const predictions = own.chosen.map((_, at) => guesses?.[at]?.[0]?.index ?? null);
   const labels = own.labels(classes, predictions);

@@ -3,15 +3,15 @@ import type { JSX } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { type Entry, search } from '../../runs/entry';
 import type { Playback } from '../../runs/playback';
-import type { Ref } from '../../schemas/protocol';
+import type { Ref } from '../../schemas/generated/protocol';
 import { messageOf } from '../../training/engine';
 import { useModel, useRunName, useSections } from '../context';
+import { byteSize, exactTime, quantity } from '../format';
 import type { OpenRun } from '../model';
 import { EventList, EventRow, toneOf } from '../parts/event_list';
 import { LongList } from '../parts/long_list';
 import { Card, Heading, Link } from '../parts/small';
 import { hrefOf } from '../route';
-import { byteSize, exactTime, quantity } from '../format';
 
 /** Height of an event in the lists, in pixels. */
 const ROW_HEIGHT = 30;

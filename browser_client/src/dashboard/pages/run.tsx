@@ -277,7 +277,7 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const longest = Math.max(...rounds.map((round) => roundSeconds(round) ?? 0));
   const best = bestRound(view);
   const metric = metricOf(view.kind);
-  const hasBackdoor = view.base?.backdoor !== undefined;
+  const hasBackdoor = (view.base?.backdoor ?? null) !== null;
   const own = ownAccuracyByRound(view);
   const things = thingsOf(view.kind);
   return (

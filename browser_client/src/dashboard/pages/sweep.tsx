@@ -10,10 +10,8 @@ import {
   shownMeasures,
   type Spread,
   spreadOf,
-  type SweepEntry,
-  type SweepRun,
-  type SweepState,
 } from '../../runs/sweep_state';
+import type { SweepEntry, SweepRun, SweepState } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { NONE, quantity } from '../format';
 import { capital } from '../metric';

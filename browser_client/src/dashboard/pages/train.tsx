@@ -2,17 +2,17 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { openRuns } from '../../gateway/api';
-import type { ClientView, ActiveTask } from '../../gateway/client';
+import type { ActiveTask, ClientView } from '../../gateway/client';
 import type { Participation } from '../../tab/participation';
 import { rememberTraining } from '../../tab/settings';
 import { messageOf } from '../../training/engine';
+import { describeClient } from '../client_text';
 import { useModel } from '../context';
+import { byteSize, percent, toDecimals } from '../format';
+import { metricOf } from '../metric';
 import { Gallery } from '../parts/example';
 import { Invitation } from '../parts/invitation';
 import { Bar, Card, Chip, Heading, Link, Metric } from '../parts/small';
-import { byteSize, percent, toDecimals } from '../format';
-import { metricOf } from '../metric';
-import { describeClient } from '../client_text';
 
 export function TrainPage(): JSX.Element {
   const model = useModel();

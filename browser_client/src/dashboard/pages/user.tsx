@@ -1,45 +1,33 @@
 /** One user's task in one round: its examples, the model's predictions, and the training on them. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { type Entry, idsOf } from '../../runs/entry';
 import { formatSeconds } from '../../runs/durations';
+import { type Entry, fullData, idsOf } from '../../runs/entry';
+import { lossCurve } from '../../runs/loss_curve';
 import { computationStart, median } from '../../runs/round_explanation';
 import { isCounted, type RoundView, type TaskView } from '../../runs/round_view';
-import { lossCurve } from '../../runs/loss_curve';
 import type { RunView } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
+import { parseJson } from '../../schemas/checks';
+import { TOKENIZER } from '../../schemas/generated/constants';
+import { UpdateSubmitted } from '../../schemas/generated/events';
+import type { Manifest } from '../../schemas/generated/manifest';
+import { Task, TaskSpec } from '../../schemas/generated/protocol';
 import { augment } from '../../training/augment';
 import { type Exhibit, kindOf } from '../../training/kind';
-import { type Manifest, TOKENIZER } from '../../training/manifest';
 import { choose } from '../../training/selection';
-import { type Checked, flag, integer, list, optional, parseJson, real, record } from '../../schemas/checks';
-import { type Task, task as taskOf, type TaskSpec, taskSpec } from '../../schemas/protocol';
 import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections } from '../context';
+import { ageOf, byteSize, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
+import { metricOf } from '../metric';
 import type { OpenRun } from '../model';
 import { EventList } from '../parts/event_list';
 import { classNameOf, Gallery } from '../parts/example';
-import { LineChart } from '../parts/line_chart';
 import { ImageCanvas } from '../parts/image_canvas';
+import { LineChart } from '../parts/line_chart';
 import { Card, Chip, ExternalText, Heading, Link, Metric } from '../parts/small';
-import { ageOf, byteSize, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
-import { metricOf } from '../metric';
 
-const assigned = record({ data: taskOf });
-const submitted = record({
-  data: record({
-    update: record({ size: integer(0) }),
-    metrics: record({
-      predictions: list(integer(0)),
-      loss_first: optional(real),
-      loss_last: optional(real),
-      losses: optional(list(optional(real))),
-      own_examples: optional(flag),
-    }),
-  }),
-});
 /** Smallest number of losses that a chart shows. */
 const MIN_POINTS = 3;
-type Submitted = Checked<typeof submitted>['data'];
 
 export function UserPage({
   run,
@@ -73,7 +61,7 @@ export function UserPage({
   const assignedIn = roundNumber - task.staleness;
   const assignment = run.playback.latest('task.assigned', assignedIn, user);
   const submission = run.playback.latest('update.submitted', assignedIn, user);
-  const update = submission === null ? null : parseJson(submission.json, submitted, 'update.submitted').data;
+  const update = submission && fullData(submission, UpdateSubmitted);
   const state = stateOf(task);
   const later = task.submitted_at === null ? laterRound(view, roundNumber, user) : undefined;
   return (
@@ -146,7 +134,7 @@ function eventsOf({ playback }: OpenRun, number: number, user: string): readonly
   return playback.eventsOf(user).filter((entry) => [undefined, number].includes(idsOf(entry).round));
 }
 
-function Metrics(props: { run: OpenRun; task: TaskView; update: Submitted | null }): JSX.Element {
+function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted | null }): JSX.Element {
   const { run, task, update } = props;
   const began = computationStart(task);
   const waited = began === null ? null : (began - Date.parse(task.assigned_at ?? task.submitted_at!)) / 1000;
@@ -178,7 +166,7 @@ interface LoadedTask {
   readonly exhibit: Exhibit;
 }
 
-function Examples(props: { run: OpenRun; assignment: Entry; update: Submitted | null }): JSX.Element {
+function Examples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmitted | null }): JSX.Element {
   const { run, assignment, update } = props;
   const model = useModel();
   const name = useRunName();
@@ -290,14 +278,14 @@ const NoExamples = (props: { isForbidden: boolean; isFromFile: boolean; problem:
 );
 
 async function load(run: OpenRun, assignment: Entry, manifest: Manifest): Promise<LoadedTask | null> {
-  const { data: task } = parseJson(assignment.json, assigned, 'task.assigned');
+  const task = fullData(assignment, Task);
   const [spec, shard] = await Promise.all([run.object(task.spec), run.object(task.shard)]);
   if (spec === null || shard === null) return null;
-  const parsed = parseJson(new TextDecoder().decode(spec), taskSpec, 'spec');
+  const parsed = parseJson(spec, TaskSpec, 'spec');
   return { task, spec: parsed, exhibit: kindOf(parsed)(manifest.model).decode(shard).exhibit };
 }
 
-function Training({ update }: { update: Submitted }): JSX.Element | null {
+function Training({ update }: { update: UpdateSubmitted }): JSX.Element | null {
   const { losses, loss_first, loss_last } = update.metrics;
   const { unit, points } = lossCurve(losses, loss_first, loss_last);
   if (points.length > 0 && points.length < MIN_POINTS) return null;

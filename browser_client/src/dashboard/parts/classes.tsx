@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import {
   changes,
   type ClassChange,
-  type Details,
+  type ClassResults,
   majorityBaseline,
   mostFrequent,
   pointsGained,
@@ -18,7 +18,7 @@ export const MAX_CLASSES = 24;
 const MAX_HALF_WIDTH = 14;
 export const widthFor = (classes: number): string => (classes > MAX_HALF_WIDTH ? 'whole' : '');
 
-export function Classes({ details }: { details: Details }): JSX.Element {
+export function Classes({ details }: { details: ClassResults }): JSX.Element {
   const all = changes(details);
   const shown = mostFrequent(all, MAX_CLASSES);
   const better = all.filter((change) => pointsGained(change) > 0);

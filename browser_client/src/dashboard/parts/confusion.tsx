@@ -4,12 +4,12 @@
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { changes, type ClassChange, type Details, mostFrequent } from '../../runs/details';
+import { changes, type ClassChange, type ClassResults, mostFrequent } from '../../runs/details';
 import { Choice } from './choice';
 import { MAX_CLASSES, widthFor } from './classes';
 import { Card } from './small';
 
-export function Confusion({ details, hasClasses }: { details: Details; hasClasses: boolean }): JSX.Element {
+export function Confusion({ details, hasClasses }: { details: ClassResults; hasClasses: boolean }): JSX.Element {
   const [model, setModel] = useState<'base' | 'updated'>('updated');
   const shown = mostFrequent(changes(details), MAX_CLASSES);
   const rows = details[model].confusion;

@@ -1,9 +1,9 @@
 /** Curves of a run's accuracy and loss, by round or by time. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Score } from '../../runs/event_data';
 import { modelCurve, ownCurve, type XAxis } from '../../runs/model_curve';
 import type { RunView } from '../../runs/run_view';
+import type { Score } from '../../schemas/generated/events';
 import { toDecimals } from '../format';
 import { capital, metricOf, thingsOf } from '../metric';
 import { AxisChoice } from './choice';

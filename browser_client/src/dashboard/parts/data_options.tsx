@@ -1,7 +1,8 @@
 /** Correct how uploaded data are read. A question of the gateway appears at the option that answers it. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { DataProblem, DataSummary, Options } from '../../gateway/data';
+import type { Options } from '../../gateway/data';
+import type { DataProblem, DataSummary } from '../../schemas/generated/uploads';
 import { asking, fieldsFor, type OptionField, usedColumns, withOption } from '../read_options';
 import { Card, ExternalText } from './small';
 

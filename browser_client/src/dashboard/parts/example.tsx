@@ -1,9 +1,9 @@
 /** A gallery of a user's examples, each with its label and the model's prediction. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import type { Exhibit } from '../../training/kind';
-import type { Ref } from '../../schemas/protocol';
+import type { Ref } from '../../schemas/generated/protocol';
 import { wordFor } from '../../schemas/tokens';
+import type { Exhibit } from '../../training/kind';
 import { useTableOrigin } from '../context';
 import { type ReadableExhibit, useReadable } from '../readable';
 import { shownColumns, type TableOrigin, UNKNOWN_ORIGIN } from '../units';

@@ -2,17 +2,14 @@
 import type { JSX } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { GatewayError } from '../../gateway/api';
-import { currentRound, type RunView } from '../../runs/run_view';
-import { optional, parseJson, real, record, text } from '../../schemas/checks';
-import { useModel } from '../context';
-import type { OpenRun } from '../model';
 import { duration } from '../../runs/durations';
+import { currentRound, type RunView } from '../../runs/run_view';
+import { record, text } from '../../schemas/checks';
+import { useModel } from '../context';
 import { percent } from '../format';
+import type { OpenRun } from '../model';
 
 const commandResult = record({ said: text() });
-const roundRequest = record({
-  data: record({ quorum: optional(real), fraction: optional(real), deadline_s: optional(real) }),
-});
 
 export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
@@ -51,7 +48,7 @@ function nextRound(view: RunView): { readonly round: number; readonly isRequeste
 
 /** Show the settings with which the next round was requested. */
 function RequestedRound({ run, round }: { run: OpenRun; round: number }): JSX.Element {
-  const { data } = parseJson(run.playback.latest('round.started', round)!.json, roundRequest, 'round.started');
+  const data = run.playback.latestData('fedbus.round.started', round)!;
   const changes = [
     data.fraction !== null && `${percent(data.fraction)} of the users`,
     data.quorum !== null && `a quorum of ${percent(data.quorum)}`,

@@ -1,10 +1,11 @@
 /** Uploaded data in the form for a new run: progress, questions, what was understood, and corrections. */
 import type { JSX } from 'preact';
-import type { DataState, DataSummary } from '../../gateway/data';
+import type { DataState } from '../../gateway/data';
+import { type DataSummary, SMALL } from '../../schemas/generated/uploads';
 import { useModel } from '../context';
 import { quantity } from '../format';
 import type { PreparedData } from '../prepared_data';
-import { SMALL, withColumn } from '../read_options';
+import { withColumn } from '../read_options';
 import { Columns, DataOptions } from './data_options';
 import { Bar, Card, ExternalText } from './small';
 import { Examples, Figures, Labels, Notes } from './understood_data';

@@ -1,7 +1,7 @@
 /** Show what the gateway has understood of uploaded data: label, classes, columns, examples, and what was left out. */
 import type { ComponentChildren, JSX } from 'preact';
-import type { DataSummary } from '../../gateway/data';
-import { sidesOf } from '../../schemas/image_size';
+import type { DataSummary } from '../../schemas/generated/uploads';
+import { sidesOf } from '../../training/manifest';
 import { NONE, quantity } from '../format';
 import { ImageCanvas } from './image_canvas';
 import { Card, ExternalText, Metric } from './small';

@@ -1,10 +1,10 @@
 /** The accuracy for each user before and after the run: its distribution, and the users with the lowest accuracy. */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
-import { type Details } from '../../runs/details';
+import type { ClassResults } from '../../runs/details';
 import type { RunView } from '../../runs/run_view';
-import { needsMeasurement, type UserAccuracy, userResults } from '../../runs/user_results';
-import { type Distribution, summaryOf, type UserSummary } from '../../runs/user_summary';
+import { needsMeasurement, summaryOf, userResults } from '../../runs/user_results';
+import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/generated/results';
 import { useLoaded, useRunName } from '../context';
 import { percent, quantity, signedPoints } from '../format';
 import type { OpenRun } from '../model';
@@ -27,7 +27,7 @@ const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 
 interface Props {
   readonly run: OpenRun;
   /** The results by class. While those of the latest evaluation are loading, they are the previous ones. */
-  readonly details: Details | null;
+  readonly details: ClassResults | null;
   readonly isLoading: boolean;
 }
 

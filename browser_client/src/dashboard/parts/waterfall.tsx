@@ -9,8 +9,8 @@ import { useMemo, useState } from 'preact/hooks';
 import { formatSeconds } from '../../runs/durations';
 import { computationStart, secondsBetween } from '../../runs/round_explanation';
 import type { RoundView, TaskView } from '../../runs/round_view';
-import { type Route } from '../route';
 import { ageOf, stateOf } from '../format';
+import type { Route } from '../route';
 import { LongList } from './long_list';
 import { Link } from './small';
 

@@ -1,8 +1,10 @@
 /** The engine `ort-training`: training sessions of onnxruntime-web 1.19, in WebAssembly on the CPU. */
 import type * as Ort from 'onnxruntime-web-training/training';
+import { ORT_TRAINING } from '../../schemas/generated/constants';
+import type { Manifest } from '../../schemas/generated/manifest';
 import { type Engine, EngineError, type EngineFiles, type EngineMaker } from '../engine';
 import { withLearningRate } from '../learning_rate';
-import { inputShape, type Manifest, ORT_TRAINING } from '../manifest';
+import { inputShape } from '../manifest';
 import { forwardBatch } from '../memory';
 import { loadBinary, wasmLabel } from '../ort_binary';
 import { measureGflops } from '../speed';

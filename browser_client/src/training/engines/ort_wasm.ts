@@ -1,7 +1,7 @@
 /** The engine `ort-wasm`: the current onnxruntime-web on the CPU, with ONNX graphs of a whole training step. */
 import type * as Ort from 'onnxruntime-web';
+import { STEP } from '../../schemas/generated/constants';
 import type { EngineMaker } from '../engine';
-import { STEP } from '../manifest';
 import { loadBinary, wasmLabel } from '../ort_binary';
 import { measureGflops } from '../speed';
 import { openStepEngine } from '../step_engine';

@@ -1,7 +1,7 @@
 /** The engine `ort-webgpu`: the current onnxruntime-web on the GPU, with ONNX graphs of a whole training step. */
 import type * as Ort from 'onnxruntime-web';
+import { STEP } from '../../schemas/generated/constants';
 import { EngineError, type EngineMaker, type EngineOptions } from '../engine';
-import { STEP } from '../manifest';
 import { loadBinary } from '../ort_binary';
 import { measureGflops } from '../speed';
 import { openStepEngine } from '../step_engine';

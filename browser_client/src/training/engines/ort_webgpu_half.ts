@@ -1,6 +1,6 @@
 /** The engine `ort-webgpu-half`: like `ort-webgpu`, for GPUs that compute in float16. The parameters stay float32. */
+import { STEP_HALF } from '../../schemas/generated/constants';
 import type { EngineMaker } from '../engine';
-import { STEP_HALF } from '../manifest';
 import { ENGINE as FLOAT32_ENGINE } from './ort_webgpu';
 
 export const ENGINE: EngineMaker = {

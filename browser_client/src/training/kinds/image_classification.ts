@@ -3,7 +3,8 @@
  * on a batch of images without copies.
  */
 import { CheckError } from '../../schemas/checks';
-import type { Task, TaskSpec } from '../../schemas/protocol';
+import { FROM_IMAGES } from '../../schemas/generated/constants';
+import type { Task, TaskSpec } from '../../schemas/generated/protocol';
 import { augment } from '../augment';
 import { crc32 } from '../crc32';
 import type { Batch, OpenKind } from '../kind';
@@ -57,10 +58,10 @@ function* augmentedBatches(
       },
       generatedCount: augmentations,
       targets: new Array<number>(1 + augmentations).fill(task.labels[index]!),
-      ...(task.seed === 0 ? { recipe } : {}),
+      ...(task.seed === FROM_IMAGES ? { recipe } : {}),
     };
   }
-  if (task.seed !== 0 || augmentations === 0 || chosen.length === 0) return;
+  if (task.seed !== FROM_IMAGES || augmentations === 0 || chosen.length === 0) return;
   for (const [index, label] of task.labels.entries()) {
     if (label === null || chosen.includes(index)) continue;
     const nothing = { generatedInputs: new Float32Array(), generatedCount: 0 };
@@ -76,7 +77,7 @@ function copiesOf(images: Images, index: number, { seed }: Task, spec: TaskSpec)
   const { augmentations, augmentation } = spec;
   const image = sliceImages(images, index, index + 1);
   const batch =
-    seed === 0
+    seed === FROM_IMAGES
       ? augment(image, 0, augmentations, crc32(image.data), augmentation)
       : augment(images, index, augmentations, seed, augmentation);
   // The first image is the original.

@@ -1,6 +1,6 @@
 /** Classification of texts, such as messages. An example is a text as token ids, and its label is its class. */
 import { CheckError } from '../../schemas/checks';
-import { BYTES, PADDING } from '../../texts/encode';
+import { BYTES, PADDING } from '../../schemas/generated/constants';
 import type { OpenKind } from '../kind';
 import { readTokens } from '../safetensors';
 import { argmax, plainBatches, predictBatchSize } from '../selection';

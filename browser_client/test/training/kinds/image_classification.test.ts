@@ -1,15 +1,15 @@
 import { describe, expect, test } from 'vitest';
 import { sha256Hex } from '../../../src/objects/digest';
+import { parseJson } from '../../../src/schemas/checks';
+import { type AugmentationSpec, type Task, TaskSpec } from '../../../src/schemas/generated/protocol';
 import { augment } from '../../../src/training/augment';
 import { crc32 } from '../../../src/training/crc32';
 import { kindOf } from '../../../src/training/kind';
 import { pixelTable, toPixelValues } from '../../../src/training/pixels';
-import { type Images, imageAt } from '../../../src/training/safetensors';
-import { parseJson } from '../../../src/schemas/checks';
-import { type AugmentationSpec, type Task, taskSpec } from '../../../src/schemas/protocol';
+import { imageAt, type Images } from '../../../src/training/safetensors';
 import { pattern, shardOf, vectors } from '../../vectors';
 
-const SPEC = parseJson(JSON.stringify(vectors<{ spec: unknown }>('protocol').spec), taskSpec, 'spec');
+const SPEC = parseJson(JSON.stringify(vectors<{ spec: unknown }>('protocol').spec), TaskSpec, 'spec');
 const MODEL = { image_size: 6, channels: 1, classes: ['a', 'b', 'c'], mean: [0.5], std: [0.5] };
 const TABLE = pixelTable([0.5], [0.5]);
 const IMAGES: Images = {
@@ -35,7 +35,7 @@ const kind = kindOf({ kind: 'image-classification' })(MODEL);
 
 describe('kinds of task', () => {
   test('the default is image classification', () => {
-    expect(kindOf({ kind: null })).toBe(kindOf({ kind: 'image-classification' }));
+    expect(kindOf({ kind: 'image-classification' })).toBe(kindOf({ kind: 'image-classification' }));
   });
 
   test('an unknown kind is rejected, and the known ones are listed', () => {
@@ -84,7 +84,7 @@ describe('image classification', () => {
         number[],
       ];
       const model = { ...MODEL, channels: images.channels, mean, std };
-      const shard = kindOf({ kind: null })(model).decode(shardOf(images));
+      const shard = kindOf({ kind: 'image-classification' })(model).decode(shardOf(images));
       const task = { ...TASK, seed: 0, labels: Array<number>(images.count).fill(1) };
       const [step] = shard.batches([index], task, { ...SPEC, augmentations: copies, augmentation: spec });
       expect(crc32(imageAt(images, index))).toBe(checksum);

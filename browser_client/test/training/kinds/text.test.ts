@@ -25,6 +25,6 @@ describe('text', () => {
   test('rejects an image model, and image classification rejects a text model', () => {
     const images = { image_size: 1, channels: 1, classes: ['a', 'b'], mean: [0], std: [1] };
     expect(() => kindOf({ kind: 'text' })(images)).toThrow('not a text model');
-    expect(() => kindOf({ kind: null })(MODEL)).toThrow('not an image model');
+    expect(() => kindOf({ kind: 'image-classification' })(MODEL)).toThrow('not an image model');
   });
 });

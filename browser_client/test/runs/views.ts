@@ -1,0 +1,65 @@
+/** Fold the events of test vectors, and compare a view with that of Python. */
+import { bestRound } from '../../src/runs/best_round';
+import { readEntry } from '../../src/runs/entry';
+import { phaseOf, type RoundView } from '../../src/runs/round_view';
+import { foldEvent, ownAccuracyByRound, type RunView } from '../../src/runs/run_view';
+import type { Score } from '../../src/schemas/generated/events';
+
+/** A CloudEvent with its sequence and time in the stream. */
+export interface StoredEvent {
+  readonly sequence: number;
+  readonly time: string;
+  readonly event: unknown;
+}
+
+/** Parse and apply an event. Returns true if it changed the view, and throws CheckError if it is malformed. */
+export function foldStored(view: RunView, { sequence, time, event: body }: StoredEvent): boolean {
+  const { event } = readEntry(JSON.stringify({ id: `id-${sequence}`, ...(body as object) }), sequence);
+  return event !== null && foldEvent(view, event, sequence, time);
+}
+
+const without = (object: object, ...keys: string[]): object =>
+  Object.fromEntries(Object.entries(object).filter(([key]) => !keys.includes(key)));
+
+/** Python leaves out the parts that a score does not have. */
+const scoreJson = (score: Score | null): object | null =>
+  score && Object.fromEntries(Object.entries(score).filter(([, value]) => value !== null));
+
+const roundJson = (round: RoundView): object => ({
+  ...without(round, 'sequences', 'excluded', 'failed', 'leavesLate', 'halves', 'hostile', 'compared'),
+  score: scoreJson(round.score),
+  phase: phaseOf(round),
+  tasks: [...round.tasks.values()],
+});
+
+/** Return the view in the JSON format of Python's view, which has neither attacks nor how a run was simulated. */
+export function runJson(view: RunView): object {
+  const best = bestRound(view);
+  return {
+    ...without(view, 'router', 'simulated', 'attack', 'attackers', 'base_halves'),
+    kind: view.started_at === null ? null : view.kind,
+    base: scoreJson(view.base),
+    best_round: best?.round ?? null,
+    best_accuracy: best?.accuracy ?? null,
+    best_is_independent: best?.isIndependent ?? null,
+    own_accuracy: [...ownAccuracyByRound(view)].map(([round, accuracy]) => ({ round, accuracy })),
+    waiting: view.users - view.labelled.size,
+    labelled: [...view.labelled],
+    clients: [...view.clients.values()].map((client) => ({
+      ...client,
+      progress: client.progress && without(client.progress, 'run', 'client'),
+    })),
+    rounds: [...view.rounds.values()].sort((a, b) => a.round - b.round).map(roundJson),
+  };
+}
+
+/** Return Python's view without the values that only the terminal shows. */
+export function shownOf(view: unknown): object {
+  const { labelled, clients, rounds } = view as Record<string, readonly { readonly user: string }[]>;
+  return {
+    ...without(view as object, 'seed', 'base_model', 'labels', 'latest'),
+    labelled: labelled!.map(({ user }) => user),
+    clients: clients!.map((client) => without(client, 'kind', 'last_at')),
+    rounds: rounds!.map((round) => without(round, 'deadline', 'strategy', 'submitted')),
+  };
+}
