@@ -18,9 +18,8 @@ from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Finished, Progress, SyntheticTrainer
 from fedbus.agents.core.schemas.events import RoundClosed, RoundStarted, TaskAssigned
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
-from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
@@ -107,14 +106,13 @@ async def measure(arguments: argparse.Namespace) -> list[tuple[float, float]]:
         ):
             for index, life in enumerate(LIVES):
                 run, before = f"churn-{index}", await granted(system)
-                config = make_config(
-                    artifacts=DEFAULT_ARTIFACTS,
-                    users=arguments.users,
-                    images=2,
-                    rounds=1,
-                    seed=0,
-                    quorum=arguments.quorum,
-                )
+                settings = {
+                    "users": arguments.users,
+                    "examples_per_user": 2,
+                    "rounds": 1,
+                    "quorum": {"fraction": arguments.quorum},
+                }
+                config = run_of(settings, Path()).config
                 await start_run(bus, run, config, RunSources())
                 clients = keep_clients(
                     system, store / "cache", run=run, size=arguments.clients, task_s=arguments.task, life=life

@@ -25,8 +25,7 @@ from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import SyntheticTrainer
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.cli.run_config_options import make_config
+from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
@@ -60,16 +59,14 @@ async def cost(users: int, clients: int) -> Cost:
     """Measure a new system with these numbers of users and clients."""
     rounds = 1 + max(1, TASKS // users)
     async with _system(clients) as system, Bus.connect(system.connection.settings(), name="scaling", wait_s=10) as bus:
-        config = make_config(
-            artifacts=DEFAULT_ARTIFACTS,
-            users=users,
-            images=IMAGES,
-            rounds=rounds,
-            seed=0,
-            quorum=1.0,
-            label_noise=0.0,
-            deadline=RUN_S,
-        )
+        settings = {
+            "users": users,
+            "examples_per_user": IMAGES,
+            "rounds": rounds,
+            "labelling": {"error_rate": 0.0},
+            "quorum": {"deadline_s": RUN_S},
+        }
+        config = run_of(settings, Path()).config
         await start_shared_run(bus, "scaling", config)
         # For each new model after the evaluation of the base model: CPU seconds by agent, and the time of the event.
         marks: list[tuple[dict[str, float], float]] = []

@@ -26,9 +26,9 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStar
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.agents.tools.analysis.verify import verify_runs
-from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
@@ -147,16 +147,15 @@ async def load(clients: int, users: int, rounds: int, minutes: float) -> dict[st
                 while runs == 0 or time.monotonic() - began < 60 * minutes:
                     runs += 1
                     run = f"load-{runs}"
-                    config = make_config(
-                        artifacts=DEFAULT_ARTIFACTS,
-                        users=users,
-                        images=IMAGES,
-                        rounds=rounds,
-                        seed=runs,
-                        quorum=1.0,
-                        label_noise=0.0,
-                        deadline=RUN_S,
-                    )
+                    settings = {
+                        "users": users,
+                        "examples_per_user": IMAGES,
+                        "rounds": rounds,
+                        "seed": runs,
+                        "labelling": {"error_rate": 0.0},
+                        "quorum": {"deadline_s": RUN_S},
+                    }
+                    config = run_of(settings, Path()).config
                     await start_shared_run(bus, run, config)
                     latencies += await finished_run(bus, run, samples)
                 seconds = time.monotonic() - began

@@ -15,10 +15,9 @@ from statistics import median
 from typing import Any
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
-from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import client_commands, running_system
 from fedbus.bus.client import Bus
@@ -63,15 +62,9 @@ async def synthetic_run(clients: int, *, rounds: int, users: int) -> list[Stored
                 system.processes.start(command)
             settings = system.connection.settings()
             async with Bus.connect(settings, name="bench", wait_s=10) as bus:
-                config = make_config(
-                    artifacts=DEFAULT_ARTIFACTS,
-                    users=users,
-                    images=20,
-                    rounds=rounds,
-                    seed=0,
-                    quorum=1.0,
-                    strategy="fedavg",  # the rule of the frameworks that fedbus is compared with
-                )
+                # FedAvg is the rule of the frameworks that fedbus is compared with.
+                chosen = {"users": users, "examples_per_user": 20, "rounds": rounds, "strategy": "fedavg"}
+                config = run_of(chosen, Path()).config
                 await start_run(bus, "bench", config, RunSources())
                 await bus.publish(RoundStarted(run="bench", round=1))
                 async with asyncio.timeout(RUN_S), bus.follow(events_of("bench")) as items:

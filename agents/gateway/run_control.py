@@ -27,18 +27,18 @@ from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError
 from fedbus.agents.gateway.request_body import Body, OrderError, read_body
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.run_control.from_run import check_held_back
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
+from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError, find_models, find_run
-from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.runtime.run_control.settings_form import (
     BEGINS_WITH,
     MODELS,
+    Basis,
+    FormResult,
     as_command,
     as_file,
-    field_of_model,
     fields,
-    fields_for,
-    filled_from,
     read_form,
 )
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
@@ -126,16 +126,16 @@ class RunControl:
         """
         like, data = (request.query_params.get(name, "") for name in ("like", "data"))
         if data:
-            shown = await asyncio.to_thread(lambda: fields_for(self._data.sources(data)))
+            shown = await asyncio.to_thread(lambda: fields(self._data.sources(data)))
         else:
-            shown = (field_of_model(), *filled_from(await self._started(like))) if like else fields()
+            shown = (BEGINS_WITH, *fields(await find_run(self._driver.bus, like))) if like else fields()
         return JSONResponse({"fields": [asdict(field) for field in shown]})
 
     async def check(self, request: Request) -> Response:
         """Return the problems of a filled-in form, and the equivalent settings file and command."""
         new = await read_body(request, NewRun)
         like = await self._like(new)
-        result = await asyncio.to_thread(read_form, new.settings, like)
+        result = await self._read(new, like)
         name_problem = self._problem_of_name(new.name)
         return JSONResponse(
             {
@@ -150,7 +150,7 @@ class RunControl:
         new = await read_body(request, NewRun)
         run = valid_token(new.name or new_run_name())
         like = await self._like(new)
-        result = await asyncio.to_thread(read_form, new.settings, like)
+        result = await self._read(new, like)
         if result.run is None:
             field, problem = next(iter(result.problems.items()))
             raise OrderError(f"{field}: {problem}" if field else problem, hint="correct it in the form")
@@ -213,7 +213,7 @@ class RunControl:
             return error.hint
         return "a run with this name exists" if name in self._driver.runs else ""
 
-    async def _like(self, new: NewRun) -> RunStarted | RunSources | None:
+    async def _like(self, new: NewRun) -> Basis:
         """Return the ``run.started`` event of the run that the form is based on, or the folders of uploaded data.
 
         Return None if the form is based on neither.
@@ -230,7 +230,7 @@ class RunControl:
             return await asyncio.to_thread(self._data.sources, new.data)
         if not new.like:
             return None
-        started, chosen = await self._started(new.like), new.settings.pop(BEGINS_WITH, None)
+        started, chosen = await find_run(self._driver.bus, new.like), new.settings.pop(BEGINS_WITH.name, None)
         if chosen is None:
             return started
         if chosen not in MODELS:
@@ -238,8 +238,14 @@ class RunControl:
         available = await find_models(self._driver.bus, started)
         return started.model_copy(update={"base_model": available.models[available.pick(MODELS[chosen])]})
 
-    async def _started(self, run: str) -> RunStarted:
-        return await find_run(self._driver.bus, run)
+    async def _read(self, new: NewRun, like: Basis) -> FormResult:
+        result = await asyncio.to_thread(read_form, new.settings, like)
+        if result.run is not None and isinstance(like, RunStarted):
+            try:
+                await check_held_back(self._driver.bus, like, like.base_model, result.run.config)
+            except RunFileError as error:
+                return FormResult(None, {"": f"{error.message} ({error.hint})"})
+        return result
 
     def _settings(self) -> BusSettings:
         return self._driver.bus.connection.settings

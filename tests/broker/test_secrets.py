@@ -23,7 +23,6 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.replay import ROLES
-from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.artifacts.manifest import load_manifest
@@ -34,6 +33,7 @@ from fedbus.bus.schemas.subjects import EVENT_STREAM, events_of_type
 from fedbus.bus.schemas.tokens import new_token
 from tests.chaos.system import environment
 from tests.conftest import wait_for
+from tests.run_options import config_of_options
 from tests.small_data import sources
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
@@ -54,7 +54,7 @@ class Left:
 
 def config(run: str) -> RunConfig:
     """The default task, labelled by a model that nothing is remembered of."""
-    small = make_config(artifacts=DEFAULT_ARTIFACTS, users=3, images=2, rounds=1, seed=0, quorum=1.0)
+    small = config_of_options(artifacts=DEFAULT_ARTIFACTS, users=3, examples=2, rounds=1, seed=0, quorum=1.0)
     return small.model_copy(update={"labelling": LabellingSpec(provider="openai", model=f"model-{run}")})
 
 

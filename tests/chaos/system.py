@@ -17,7 +17,6 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.crash_points import IN_CHUNKS
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.verify import Verification, verify_run
-from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.broker.settings import BusSettings
@@ -26,6 +25,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
 from tests.conftest import wait_for
+from tests.run_options import config_of_options
 from tests.small_data import sources
 
 P = TypeVar("P", bound=Payload)
@@ -93,10 +93,10 @@ def small(
     seed: int = 0,
 ) -> RunConfig:
     """Return the configuration of a small run of the default task."""
-    return make_config(
+    return config_of_options(
         artifacts=DEFAULT_ARTIFACTS,
         users=users,
-        images=images,
+        examples=images,
         rounds=rounds,
         seed=seed,
         quorum=quorum,

@@ -1,136 +1,30 @@
 """Settings of a run, and the specification that all tasks of a round share.
 
+Each call of ``setting`` declares one setting completely, with its option, its form field and its key in run files. The
+order of the fields is part of a run's digest.
+
 A ``Ref`` refers to an object in the object store or at an edge site. ``Document`` marks a reference to a JSON object,
 and gives its schema. ``BULK`` marks references to large data such as examples, which recordings omit by default.
 """
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple, get_args
 
-from pydantic import BaseModel, BeforeValidator, Field, ValidationInfo, field_validator, model_validator
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
-from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackSpec
+from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
+from fedbus.agents.core.schemas.setting import Declaration, setting
 from fedbus.bus.schemas.payload import BULK, Document
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Ref, RoundNumber
 
-MAX_STALENESS = 10
-"""Models. An update that is 10 models old still counts for 30 % with the default exponent."""
-
-
-class AsynchronousSpec(Frozen):
-    """When an asynchronous run makes a new model, and how much old updates count.
-
-    Source: Nguyen et al., Federated Learning with Buffered Asynchronous Aggregation (2022, arXiv 2106.06639), known as
-    FedBuff. A run with only ``period_s`` is also called semi-synchronous.
-
-    The staleness of an update is the number of models that were published since the one that it was trained from.
-    """
-
-    buffer: int | None = Field(
-        default=None, ge=1, le=100_000, description="number of updates that make a new model; null: no such number"
-    )
-    period_s: float | None = Field(
-        default=None,
-        gt=0,
-        le=86_400,
-        description="seconds after which a new model is made from the updates so far, or from the next one if there "
-        "are none; null: no such time",
-    )
-    staleness_exponent: float = Field(
-        default=0.5,
-        ge=0,
-        le=10,
-        description="the values of an update with staleness t are multiplied by (1 + t) to the power of minus this",
-    )
-    max_staleness: int = Field(
-        default=MAX_STALENESS, ge=0, le=10_000, description="largest staleness of an update; older ones are rejected"
-    )
-
-
-def _is_unset(value: object) -> bool:
-    """Return whether a setting has its default. It is then left out of the JSON, so that old digests stay the same."""
-    return not value
-
-
-class LocalMethods(Frozen):
-    """Changes to the steps of a client's SGD, which ``agents/core/learning/local_method.py`` computes.
-
-    They need artifacts whose optimizer is SGD, because they are applied to the parameters between two steps.
-    """
-
-    momentum: float = Field(default=0.0, ge=0, lt=1, description="momentum of the clients' SGD", exclude_if=_is_unset)
-    weight_decay: float = Field(
-        default=0.0, ge=0, le=1, description="weight decay (L2 penalty) of the clients' SGD", exclude_if=_is_unset
-    )
-    proximal: float = Field(
-        default=0.0,
-        ge=0,
-        le=1_000,
-        description="strength of FedProx's proximal term, which keeps a client near the model that the round starts "
-        "from (Li et al. 2020, arXiv 1812.06127)",
-        exclude_if=_is_unset,
-    )
-    personal: Annotated[tuple[str, ...], Field(max_length=64)] = Field(
-        default=(),
-        description="trained parameters whose names begin with one of these stay with their user and are not averaged, "
-        "as in FedPer (Arivazhagan et al. 2019, arXiv 1912.00818)",
-        exclude_if=_is_unset,
-    )
-    ditto: float = Field(
-        default=0.0,
-        ge=0,
-        le=1_000,
-        description="each user also trains a personal model, which this term keeps near the round's model, as in Ditto "
-        "(Li et al. 2021, arXiv 2012.04221); 0: no personal model",
-        exclude_if=_is_unset,
-    )
-
-    @property
-    def has_personal_models(self) -> bool:
-        """Whether each user has a personal model, or personal layers."""
-        return bool(self.personal) or self.ditto > 0
-
-
-class StragglerSpec(Frozen):
-    """Slow clients that finish only a part of their epochs, as in the experiments of FedProx.
-
-    Source: Li et al., Federated Optimization in Heterogeneous Networks (2020, arXiv 1812.06127), section 5.2.
-    """
-
-    fraction: float = Field(gt=0, le=1, description="fraction of each round's users that are stragglers, at random")
-    drop: bool = Field(
-        default=False,
-        description="true: stragglers get no task, as if the server dropped their updates; false: each trains a random "
-        "number of epochs, at least 1 and fewer than the run's",
-    )
-
-
-DEFAULT_STRATEGY = "fedavg"
 DEFAULT_KIND = "image-classification"
 """Task type of a run whose settings name none."""
 REGRESSION = "regression"
 """Task type of runs whose models estimate a quantity."""
-KindOfTask = Annotated[
-    Name,
-    Field(
-        description="task type: image-classification, or another one of agents/core/learning/task_types",
-        exclude_if=lambda kind: kind == DEFAULT_KIND,
-    ),
-]
-"""The default is left out of the JSON, so that the settings of older runs keep their digests."""
-
-
-def noun_for_examples(kind: str) -> str:
-    """Return the noun for the examples of a task type, in texts for users."""
-    return "images" if kind == DEFAULT_KIND else "examples"
-
-
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
 DEFAULT_BATCH_SIZE = 10
-MAX_BATCH_SIZE = MAX_IMAGES_PER_USER
-"""Examples. A batch cannot be larger than the examples of one user."""
 SCAFFOLD = "scaffold"
 """Name of the strategy that gives clients a control variate."""
 FEDNOVA = "fednova"
@@ -146,29 +40,66 @@ MAX_LABEL_MODEL = 1_000
 """Maximum characters of the name of a model that labels. It can be the path of a folder."""
 
 
+def noun_for_examples(kind: str) -> str:
+    """Return the noun for the examples of a task type, in texts for users."""
+    return "images" if kind == DEFAULT_KIND else "examples"
+
+
 class LabellingSpec(Frozen):
     """Source of the labels, and settings of the model that labels.
 
     The provider ``model`` can be written together with its model, as in ``model:microsoft/resnet-50``.
     """
 
-    provider: Literal["model", "openai", "truth", "recorded"] = Field(
-        default="truth",
-        description="source of the labels: model (an image classifier on the labeller's machine), openai (a vision "
-        "model behind the OpenAI API), truth (the dataset's own labels) or recorded (a file)",
+    # ``_is_classifier`` has to see the default of ``model`` too.
+    model_config = ConfigDict(validate_default=True)
+
+    provider: Literal["truth", "model", "recorded", "openai"] = setting(
+        "truth",
+        "Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier on the "
+        "labeller's machine), recorded (a file) or openai (a vision model behind an API).",
+        option="--labeller",
+        always_stored=True,
     )
-    model: str = Field(
-        default=DEFAULT_LABEL_MODEL,
+    model: str = setting(
+        DEFAULT_LABEL_MODEL,
+        "With the labeller openai: the name of a vision model. With the labeller model: a name on the Hugging Face "
+        f"hub, such as {EXAMPLE_MODEL}, or a folder written by save_pretrained.",
         max_length=MAX_LABEL_MODEL,
-        validate_default=True,
-        description="model: name on the Hugging Face hub, or folder written by save_pretrained; openai: name of the "
-        "model",
+        option="--label-model",
+        label="Model that labels",
+        labellers=("model", "openai"),
+        always_stored=True,
     )
-    error_rate: float = Field(default=0.05, ge=0, le=1, description="truth only: fraction of labels replaced at random")
-    images_per_request: int = Field(default=5, ge=1, le=50, description="openai only: images in one request")
-    concurrency: int = Field(default=4, ge=1, le=64, description="openai only: requests at the same time")
-    detail: Literal["low", "high"] = Field(
-        default="low", description="openai only: resolution at which the model sees the images"
+    error_rate: float = setting(
+        0.05,
+        "With the labeller truth: fraction of labels replaced by wrong ones.",
+        ge=0,
+        le=1,
+        default_text="0.05 for the bundled sample, 0 for other data",
+        option="--label-noise",
+        label="Wrong labels",
+        labellers=("truth",),
+        always_stored=True,
+    )
+    images_per_request: int = setting(
+        5, "With the labeller openai: images in one request.", ge=1, le=50, labellers=("openai",), always_stored=True
+    )
+    concurrency: int = setting(
+        4,
+        "With the labeller openai: requests at the same time.",
+        ge=1,
+        le=64,
+        option="--label-concurrency",
+        labellers=("openai",),
+        always_stored=True,
+    )
+    detail: Literal["low", "high"] = setting(
+        "low",
+        "With the labeller openai: resolution of the images, low or high.",
+        option="--label-detail",
+        labellers=("openai",),
+        always_stored=True,
     )
 
     @model_validator(mode="before")
@@ -224,70 +155,209 @@ class Steps(NamedTuple):
     augmentations: int
 
 
-TimeLimit = Annotated[
-    float | None,
-    Field(
+class LocalMethods(Frozen):
+    """Changes to the steps of a client's SGD, which ``agents/core/learning/local_method.py`` computes.
+
+    They need artifacts whose optimizer is SGD, because they are applied to the parameters between two steps.
+    """
+
+    momentum: float = setting(0.0, "Momentum of the clients' SGD.", ge=0, lt=1, group="Methods")
+    weight_decay: float = setting(0.0, "Weight decay (L2 penalty) of the clients' SGD.", ge=0, le=1, group="Methods")
+    proximal: float = setting(
+        0.0,
+        "Strength of the term that keeps clients near the round's model in FedProx (arXiv 1812.06127).",
+        ge=0,
+        le=1_000,
+        group="Methods",
+    )
+    personal: tuple[str, ...] = setting(
+        (),
+        "Trained parameters whose names begin with one of these stay with their user and are not averaged, as in "
+        "FedPer (arXiv 1912.00818).",
+        max_length=64,
+        metavar="NAME",
+        group="Methods",
+    )
+    ditto: float = setting(
+        0.0,
+        "Each user also trains a personal model, which a term of this strength keeps near the round's model, as in "
+        "Ditto (arXiv 2012.04221). 0: no personal model.",
+        ge=0,
+        le=1_000,
+        group="Methods",
+    )
+
+    @property
+    def has_personal_models(self) -> bool:
+        """Whether each user has a personal model, or personal layers."""
+        return bool(self.personal) or self.ditto > 0
+
+
+class StragglerSpec(Frozen):
+    """Slow clients that finish only a part of their epochs, as in the experiments of FedProx.
+
+    Source: Li et al., Federated Optimization in Heterogeneous Networks (2020, arXiv 1812.06127), section 5.2.
+    """
+
+    fraction: float = setting(
+        ...,
+        "Fraction of each round's users who are slow, and train only some of the epochs.",
         gt=0,
-        le=86_400,
-        description="seconds after which a client ends its training with the current step, and uploads what it has "
-        "trained; by default, it trains to the end",
-        exclude_if=lambda limit: limit is None,
-    ),
-]
-"""Time for a task. Slow clients then contribute less work instead of none, as in FedProx (Li et al. 2020, arXiv
-1812.06127). Each client takes at least one step."""
+        le=1,
+        option="--stragglers",
+    )
+    drop: bool = setting(
+        False,
+        "With stragglers: slow users get no task, as if the server dropped their updates.",
+        option="--drop-stragglers",
+        always_stored=True,
+    )
 
 
 class TrainingSpec(LocalMethods):
     """Settings of the training on a client."""
 
-    epochs: int = Field(default=1, ge=1, le=100, description="passes over the selected examples in each task")
-    augmentations: int = Field(
-        default=6, ge=0, le=63, description="augmented copies of each image; only with select = mismatched"
-    )
-    select: Select | None = Field(
-        default=None,
-        description="labelled examples to train on: mismatched (prediction differs from label) or all; default: "
-        "mismatched for images, all for other data",
-        exclude_if=lambda select: select is None,
-    )
-    batch_size: int | None = Field(
-        default=None,
+    epochs: int = setting(
+        1,
+        "Passes of a client over the selected examples in each task.",
         ge=1,
-        le=MAX_BATCH_SIZE,
-        description=f"examples in a training step (default: {DEFAULT_BATCH_SIZE}); not for mismatched images, where a "
-        "step is one image with its augmented copies",
-        exclude_if=lambda size: size is None,
+        le=100,
+        default_text="3 if only a new head is trained, else 1",
+        always_stored=True,
     )
-    learning_rate: float = Field(
-        default=LEARNING_RATE, gt=0, le=100, description="learning rate of the clients in round 1"
+    augmentations: int = setting(
+        6,
+        "Augmented copies of each misclassified image that is trained on.",
+        ge=0,
+        le=63,
+        default_text="6, or 0 with batches",
+        label="Augmented copies",
+        always_stored=True,
     )
-    learning_rate_decay: float = Field(
-        default=LEARNING_RATE_DECAY, gt=0, le=1, description="factor that multiplies the learning rate after each round"
+    select: Select | None = setting(
+        None,
+        "Examples to train on: misclassified (prediction differs from label) or all.",
+        default_text="misclassified for image classifiers that already know their classes, else all",
+        name="train_on",
+        old_option="--select",
+        spellings={"misclassified": "mismatched"},
     )
-    augmentation: AugmentationSpec = Field(description="ranges of the random changes to augmented copies")
-    encoding: str = Field(default="float32", max_length=32, description="encoding of the updates' values")
-    time_limit_s: TimeLimit = None
-    stragglers: StragglerSpec | None = Field(
-        default=None,
-        description="slow clients that train only some of the epochs; null: there are none",
-        exclude_if=lambda spec: spec is None,
+    batch_size: int | None = setting(
+        None,
+        "Examples in a training step. Training on misclassified images has no batch size: each step takes one "
+        "image and its augmented copies.",
+        ge=1,
+        le=MAX_IMAGES_PER_USER,
+        default_text=str(DEFAULT_BATCH_SIZE),
+    )
+    learning_rate: float = setting(
+        LEARNING_RATE,
+        "Learning rate of the clients in round 1.",
+        gt=0,
+        le=100,
+        default_text="that of the artifacts",
+        always_stored=True,
+    )
+    learning_rate_decay: float = setting(
+        LEARNING_RATE_DECAY, "Multiply the learning rate by this after every round.", gt=0, le=1, always_stored=True
+    )
+    augmentation: AugmentationSpec = setting(
+        ...,
+        "Ranges of the random changes to augmented copies.",
+        why_no_option="fedbus chooses the ranges for the model's images",
+    )
+    encoding: str = setting(
+        "float32",
+        "Encoding of uploaded updates: float32, float16, int8 or topk:FRACTION.",
+        max_length=32,
+        always_stored=True,
+    )
+    # Slow clients then contribute less work instead of none, as in FedProx. Each client takes at least one step.
+    time_limit_s: float | None = setting(
+        None,
+        "Seconds after which a client ends its training with the current step, and uploads what it has trained.",
+        gt=0,
+        le=86_400,
+        option="--time-limit",
+    )
+    stragglers: StragglerSpec | None = setting(
+        None, "Slow clients that train only some of the epochs.", group="Experiments"
     )
 
 
 class QuorumSpec(Frozen):
     """Conditions under which a round closes."""
 
-    fraction: float = Field(default=1.0, gt=0, le=1, description="fraction of the round's users whose updates close it")
-    grace_s: float = Field(
-        default=0.0, ge=0, le=3_600, description="seconds that the round stays open for stragglers after the quorum"
+    fraction: float = setting(
+        1.0,
+        "Fraction of a round's users whose updates close it. Below 1, the result depends on timing.",
+        gt=0,
+        le=1,
+        option="--quorum",
+        first_screen=6,
+        always_stored=True,
     )
-    deadline_s: float = Field(default=300.0, gt=0, le=86_400, description="seconds until the round's deadline")
-    extensions: int = Field(
-        default=2,
+    grace_s: float = setting(
+        0.0,
+        "Seconds to wait for further updates after the quorum.",
+        ge=0,
+        le=3_600,
+        option="--grace",
+        always_stored=True,
+    )
+    deadline_s: float = setting(
+        300.0,
+        "Seconds after which a round without its quorum is extended, or fails.",
+        gt=0,
+        le=86_400,
+        option="--deadline",
+        first_screen=7,
+        always_stored=True,
+    )
+    extensions: int = setting(
+        2,
+        "How many times in a row the deadline is extended although no client made progress.",
         ge=0,
         le=100,
-        description="number of times in a row that the deadline is extended although no client made progress",
+        always_stored=True,
+    )
+
+
+class AsynchronousSpec(Frozen):
+    """When an asynchronous run makes a new model, and how much old updates count.
+
+    Source: Nguyen et al., Federated Learning with Buffered Asynchronous Aggregation (2022, arXiv 2106.06639), known as
+    FedBuff. A run with only ``period_s`` is also called semi-synchronous.
+
+    The staleness of an update is the number of models that were published since the one that it was trained from.
+    """
+
+    buffer: int | None = setting(
+        None,
+        "Train asynchronously: make a new model from this many updates, without waiting for slow clients.",
+        ge=1,
+        le=100_000,
+        always_stored=True,
+    )
+    period_s: float | None = setting(
+        None,
+        "Train asynchronously: make a new model after this many seconds from the updates so far, or from the next "
+        "one if there are none.",
+        gt=0,
+        le=86_400,
+        option="--period",
+        always_stored=True,
+    )
+    staleness_exponent: float = setting(
+        0.5,
+        "With a buffer or period: multiply an update that is T models old by (1 + T)^-exponent.",
+        ge=0,
+        le=10,
+        always_stored=True,
+    )
+    # An update that is 10 models old still counts for 30 % with the default exponent.
+    max_staleness: int = setting(
+        10, "With a buffer or period: reject updates that are more models old.", ge=0, le=10_000, always_stored=True
     )
 
 
@@ -298,64 +368,107 @@ class RunConfig(Frozen):
     first. All clients also need the same engine, one thread and the same kind of CPU.
     """
 
-    seed: int = Field(default=0, ge=0, lt=2**32, description="random seed of the run")
-    rounds: int = Field(default=10, ge=1, le=10_000, description="number of rounds")
-    users: int = Field(
-        default=100,
+    seed: int = setting(
+        0,
+        "Random seed. The same seed gives the same model, unless a quorum closes rounds early.",
+        ge=0,
+        lt=2**32,
+        always_stored=True,
+    )
+    rounds: int = setting(
+        10,
+        "Number of rounds. Each round aggregates updates into a new model.",
+        ge=1,
+        le=10_000,
+        first_screen=4,
+        always_stored=True,
+    )
+    users: int = setting(
+        100,
+        "Number of users, each with their own examples. At most 100,000 can have examples in fedbus.",
         ge=1,
         le=MAX_SIMULATED_USERS,
-        description="number of users, each with their own examples; at most 100,000 in a live run",
+        first_screen=1,
+        always_stored=True,
     )
-    images_per_user: int = Field(
-        default=20,
+    images_per_user: int = setting(
+        20,
+        "Examples per user. With unequal sizes it is the average, with the partition by-user the maximum.",
         ge=1,
         le=MAX_IMAGES_PER_USER,
-        description="examples per user; with unequal sizes the average, with the partition by-user the maximum",
+        name="examples_per_user",
+        option="--examples",
+        old_option="--images",
+        first_screen=2,
+        always_stored=True,
     )
-    fraction: float = Field(default=1.0, gt=0, le=1, description="fraction of the users that each round selects")
-    quorum: QuorumSpec = Field(default=QuorumSpec(), description="conditions under which a round closes")
-    labelling: LabellingSpec = Field(default=LabellingSpec(), description="source of the labels")
-    training: TrainingSpec = Field(description="settings of the training on a client")
-    kind: KindOfTask = DEFAULT_KIND
-    strategy: str = Field(
-        default=DEFAULT_STRATEGY,
+    fraction: float = setting(1.0, "Fraction of the users that each round selects.", gt=0, le=1, always_stored=True)
+    quorum: QuorumSpec = setting(
+        QuorumSpec(), "Conditions under which a round closes.", group="Quorum", always_stored=True
+    )
+    labelling: LabellingSpec = setting(LabellingSpec(), "Source of the labels.", group="Labels", always_stored=True)
+    training: TrainingSpec = setting(..., "Settings of the training on a client.", group="Training")
+    kind: Name = setting(
+        DEFAULT_KIND,
+        f"Task type: {DEFAULT_KIND}, or another one of agents/core/learning/task_types.",
+        default_text="that of the artifacts",
+        group="Data and model",
+        why_no_option="the artifacts determine it",
+    )
+    strategy: str = setting(
+        "fedavg",
+        "Aggregation strategy, which combines updates into a model. It can be a class of your own, as module:Class.",
         max_length=128,
-        description="aggregation strategy, which combines updates into a model: a name, or module:Class",
+        group="Aggregation",
+        first_screen=5,
+        always_stored=True,
     )
-    strategy_settings: dict[str, bool | int | float | str] = Field(
-        default_factory=dict,
+    strategy_settings: dict[str, bool | int | float | str] = setting(
+        {},
+        "Settings of the strategy. The others keep their defaults.",
         max_length=64,
-        exclude_if=lambda value: not value,
-        description="settings of the strategy by name; the others keep their defaults",
+        group="Aggregation",
+        option="--strategy-set",
+        metavar="NAME=VALUE",
+        label="Strategy settings",
     )
-    max_update_norm: Annotated[float, Field(gt=0)] | None = Field(
-        default=None, description="limit for the L2 norm of an update; by default there is none"
+    max_update_norm: float | None = setting(
+        None, "Largest allowed L2 norm of an update.", gt=0, group="Aggregation", always_stored=True
     )
-    over_norm: Literal["refuse", "clip"] = Field(
-        default="refuse",
-        description="what happens to an update above max_update_norm: it is rejected (refuse) or scaled down (clip)",
+    over_norm: Literal["refuse", "clip"] = setting(
+        "refuse",
+        "Treatment of updates above the largest allowed norm: reject, or clip (scale down to that norm).",
+        group="Aggregation",
+        name="norm_action",
+        old_option="--over-norm",
+        spellings={"reject": "refuse"},
+        always_stored=True,
     )
-    clip_to_median: Annotated[float, Field(gt=0)] | None = Field(
-        default=None,
-        description="scale updates down to this multiple of the median L2 norm of the round's updates",
-        exclude_if=lambda value: value is None,
+    clip_to_median: float | None = setting(
+        None,
+        "Scale down updates whose L2 norm exceeds this multiple of the round's median. Use 1.5 if you do not trust "
+        "all clients. 0: never.",
+        gt=0,
+        group="Aggregation",
+        spellings={0: None, "0": None},
     )
-    asynchronous: AsynchronousSpec | None = Field(
-        default=None,
-        description="settings of an asynchronous run; null: each round waits for the updates of its own tasks",
-        exclude_if=lambda spec: spec is None,
+    asynchronous: AsynchronousSpec | None = setting(
+        None, "Settings of an asynchronous run. Without them, each round waits for its own tasks.", group="Asynchronous"
     )
-    held_back: float = Field(
-        default=0.0,
+    held_back: float = setting(
+        0.0,
+        "Fraction of each user's examples to measure their accuracy on, instead of training on them.",
         ge=0,
         lt=1,
-        description="fraction of each user's examples that is not trained on, to measure the accuracy for each user",
-        exclude_if=lambda fraction: not fraction,
+        group="Experiments",
     )
-    attack: AttackSpec | None = Field(
-        default=None,
-        description="an attack by some of the users, for experiments with defences; null: all users are honest",
-        exclude_if=lambda spec: spec is None,
+    attack: AttackSpec | None = setting(
+        None,
+        f"Let some users attack the run, to test defences: {', '.join(get_args(AttackKind))}. Settings follow the "
+        "name, as in sign-flip,users=0.3: users (their fraction), strength, target, seed.",
+        group="Experiments",
+        metavar="KIND,SETTING=VALUE…",
+        spellings={NO_ATTACK: None},
     )
 
     @field_validator("attack", mode="before")
@@ -402,6 +515,19 @@ class ManifestFiles(BaseModel):
     files: Annotated[dict[str, Annotated[Ref, BeforeValidator(_ref_of_file)] | None], BULK] = {}
 
 
+def _as_in_run(schema: type[BaseModel], name: str, description: str = "", *, required: bool = False) -> Any:
+    """Return a field of ``TaskSpec`` with the limits, the default and the help of a run's setting.
+
+    A common base class would change the order of the stored fields, and with it their digests.
+    """
+    declared = schema.model_fields[name]
+    (declaration,) = (mark for mark in declared.metadata if isinstance(mark, Declaration))
+    default = ... if required else declared.default
+    info = Field(default, description=description or declaration.help, exclude_if=declared.exclude_if)
+    info.metadata += declared.metadata
+    return info
+
+
 class TaskSpec(LocalMethods):
     """Settings that all tasks of one round share, as an object that a client fetches once a round."""
 
@@ -411,30 +537,28 @@ class TaskSpec(LocalMethods):
         description="JSON object: the manifest of the training artifacts"
     )
     base_model: Ref = Field(description="raw little-endian float32: trainable parameters to start from")
-    kind: KindOfTask = DEFAULT_KIND
+    kind: str = _as_in_run(RunConfig, "kind")
     optimizer: Ref | None = Field(
         default=None,
         description="only in runs of older versions: ONNX graph with this round's learning rate",
         exclude_if=lambda ref: ref is None,
     )
     learning_rate: float = Field(gt=0, description="learning rate of this round")
-    epochs: int = Field(ge=1, le=100, description="passes over the selected examples")
-    augmentations: int = Field(ge=0, le=63, description="augmented copies of each image, if there is no batch_size")
+    epochs: int = _as_in_run(TrainingSpec, "epochs", required=True)
+    augmentations: int = _as_in_run(
+        TrainingSpec, "augmentations", "augmented copies of each image, if there is no batch_size", required=True
+    )
     select: Select = Field(
         default="mismatched",
         description="labelled examples to train on: mismatched (prediction differs from label) or all",
         exclude_if=lambda select: select == "mismatched",
     )
-    batch_size: int | None = Field(
-        default=None,
-        ge=1,
-        le=MAX_BATCH_SIZE,
-        description="examples in a training step; null: one image with its augmented copies",
-        exclude_if=lambda size: size is None,
+    batch_size: int | None = _as_in_run(
+        TrainingSpec, "batch_size", "examples in a training step; null: one image with its augmented copies"
     )
-    augmentation: AugmentationSpec = Field(description="ranges of the random changes to augmented copies")
-    encoding: str = Field(max_length=32, description="encoding of the update's values, such as float32")
-    time_limit_s: TimeLimit = None
+    augmentation: AugmentationSpec = _as_in_run(TrainingSpec, "augmentation")
+    encoding: str = _as_in_run(TrainingSpec, "encoding", required=True)
+    time_limit_s: float | None = _as_in_run(TrainingSpec, "time_limit_s")
     has_control: bool = Field(
         default=False,
         description="true: clients correct their steps with control variates, as in SCAFFOLD (Karimireddy et al. 2020, "

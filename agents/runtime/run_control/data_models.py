@@ -87,7 +87,7 @@ def read_run_with_model(path: Path, report: Callable[[str], object] = lambda _: 
         report: called with lines about the choice, also before a model is built.
 
     Raises:
-        FedbusError: the same as for ``read_run_file`` and ``DataModels.complete``.
+        FedbusError: the same as for ``read_toml``, ``run_of`` and ``DataModels.complete``.
     """
     settings = DataModels(report).complete(config_names(read_toml(path)), path.parent)
     return run_of(settings, path.parent, str(path))

@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import (
     ForkedFrom,
@@ -25,7 +24,6 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.metric import metric_in
 from fedbus.agents.runtime.run_control.run_file import (
@@ -34,7 +32,7 @@ from fedbus.agents.runtime.run_control.run_file import (
     RunObjects,
     config_names,
     objects_of,
-    run_of,
+    run_of_choices,
 )
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources, with_states
@@ -95,57 +93,17 @@ async def successor_of(
     score = scored.score if scored else None
     has_data = "data" in changes.get("sources", {})
     _check_changes(started, changes, has_data=has_data)
-    content = merge_settings(started, changes)
     if not has_data:
-        content["objects"] = objects_of(started).model_dump() | {"base_model": model.name}
-    file = run_of(content, folder)
-    # The event run.started contains all settings of the strategy, including its defaults.
-    strategy_settings = create_strategy(file.config.strategy, file.config.strategy_settings).model_dump()
-    file = replace(file, config=file.config.model_copy(update={"strategy_settings": strategy_settings}))
-    check_settings(file.config)
+        changes["objects"] = objects_of(started).model_dump() | {"base_model": model.name}
+    file = run_of_choices(changes, folder, earlier=started.config)
     if not has_data:
-        await _check_held_back(bus, started, model, file.config)
+        await check_held_back(bus, started, model, file.config)
     if has_data and isinstance(file.sources, RunSources):
         file = replace(file, sources=DataForModel(file.sources, started.artifacts, model, started.dataset))
     return Successor(started.run, number, score, run_models.warning(number) if choice is None else "", file)
 
 
-def merge_settings(started: RunStarted, changes: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the run's settings with these changes. Settings that depend on a changed one get their defaults again."""
-    content = started.config.model_dump(mode="json", exclude_none=True)
-    labelling, training, before = content["labelling"], content["training"], started.config
-    if changes.get("training", {}).get("select", before.steps.select) != before.steps.select:
-        for name in ("select", "augmentations", "batch_size"):
-            training.pop(name, None)
-    if changes.get("strategy", before.strategy) != before.strategy:
-        content.pop("strategy_settings", None)
-    if "sources" in changes:
-        # The default depends on the data: only in the bundled sample, some labels are replaced by wrong ones.
-        labelling.pop("error_rate", None)
-    provider = changes.get("labelling", {}).get("provider")
-    if provider not in (None, "truth"):
-        labelling["error_rate"] = 0.0
-    if provider not in (None, "model") and before.labelling.provider == "model":
-        # Other providers do not have this model.
-        labelling.pop("model")
-    return _merged(content, changes)
-
-
-def _merged(content: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge tables recursively and replace other values. ``None`` removes a setting."""
-    result = dict(content)
-    for name, value in changes.items():
-        if isinstance(value, Mapping):
-            before = result.get(name)
-            result[name] = _merged(before if isinstance(before, Mapping) else {}, value)
-        elif value is None:
-            result.pop(name, None)
-        else:
-            result[name] = value
-    return result
-
-
-async def _check_held_back(bus: EventBus, started: RunStarted, model: Ref, config: RunConfig) -> None:
+async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config: RunConfig) -> None:
     """Check that the new run measures users only on examples that the model has not trained on.
 
     The seed and the fraction select the examples that are held back.

@@ -1,31 +1,42 @@
-"""Read and write run files: a run's settings in TOML, for ``run start --config`` and ``run show --toml``."""
+"""Build the config of a run from its settings, and read and write them as run files.
+
+Options, the dashboard's form and Python arguments all become settings with the structure of a run file. ``run_of``
+adds the defaults of the model and the data. ``run_of_choices`` can put the settings of an earlier run between the two.
+"""
 
 from __future__ import annotations
 
 import json
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.core.learning.augment import augmentation_for, default_augmentation
-from fedbus.agents.core.rounds.settings import with_defaults
+from fedbus.agents.core.rounds.settings import check_settings, with_defaults
 from fedbus.agents.core.schemas.events import ForkedFrom, RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, noun_for_examples
-from fedbus.agents.core.strategies.fedavg import Anchored
-from fedbus.agents.core.strategies.whitened import Whitened
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
+from fedbus.agents.core.schemas.setting_list import (
+    Settings,
+    SourcesSpec,
+    all_settings,
+    file_names,
+    settings_in,
+    tables_merged,
+)
+from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.runtime.bundled_files import is_sample
 from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
 
-HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
+_HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
 # To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:
 # [sources]
 # artifacts = "DIR"
@@ -36,35 +47,14 @@ HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE sta
 """
 
 
-NAMES = {
-    "": {"examples_per_user": "images_per_user", "norm_action": "over_norm"},
-    "training": {"train_on": "select"},
-}
-"""Settings whose name in run files differs from that in ``RunConfig``: for each table, the new and the old name.
-
-The old names in ``RunConfig`` are part of events and must not change. Run files may use either name. fedbus writes the
-new one, which the documentation uses.
-"""
-TABLES = {"training": "epochs", "labelling": "provider", "sources": "data"}
+_TABLES = {"training": "epochs", "labelling": "provider", "sources": "data"}
 """Settings that are always tables, each with one of its settings."""
-VALUES = {"over_norm": {"reject": "refuse"}, "select": {"misclassified": "mismatched"}}
-"""The same for values: for each setting, by its name in ``RunConfig``, the new and the old spelling."""
 
 
 class RunFileError(FedbusError):
     """A run file cannot be read, or has an unknown setting or an invalid value."""
 
     code = "run_file_invalid"
-
-
-class _Sources(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
-    artifacts: Path = RunSources.artifacts
-    data: Path = RunSources.users
-    held_out: Path | None = None
-    partition: str = RunSources.partition
-    sites: tuple[Path, ...] = ()
 
 
 class RunObjects(BaseModel):
@@ -94,17 +84,6 @@ class RunFile:
     note: str = field(default="", compare=False)
 
 
-def read_run_file(path: Path) -> RunFile:
-    """Read a run file. Missing settings get their defaults, and relative paths start at the file's folder.
-
-    Raises:
-        RunFileError: the file cannot be read, or has an unknown setting or an invalid value.
-        SettingsConflictError: two settings contradict each other.
-        FedbusError: the artifacts are missing or damaged.
-    """
-    return run_of(read_toml(path), path.parent, str(path))
-
-
 def read_toml(path: Path) -> dict[str, Any]:
     """Return the content of a TOML file.
 
@@ -119,13 +98,18 @@ def read_toml(path: Path) -> dict[str, Any]:
         raise RunFileError(f"{path} is not a valid TOML file: {error}") from None
 
 
-def run_of(content: Mapping[str, Any], folder: Path, where: str = "settings") -> RunFile:
-    """Return the run that these settings describe. This raises the same errors as ``read_run_file``.
+def run_of(content: Settings, folder: Path, where: str = "settings") -> RunFile:
+    """Return the run that these settings describe. Missing settings get their defaults.
 
     Args:
         content: a parsed run file.
         folder: start of relative paths.
         where: name of the file in error messages.
+
+    Raises:
+        RunFileError: a setting is unknown or has an invalid value.
+        SettingsConflictError: two settings contradict each other.
+        FedbusError: the artifacts are missing or damaged.
     """
     try:
         content = config_names(content)
@@ -136,11 +120,11 @@ def run_of(content: Mapping[str, Any], folder: Path, where: str = "settings") ->
         if objects is None and not ("kind" in content and "learning_rate" in training):
             manifest = load_manifest(sources.artifacts, verify=False)
             content.setdefault("kind", manifest.kind)
-            defaults = defaults_of(manifest, training)
+            defaults = _model_defaults(manifest, training)
             training |= defaults
-            note = describe_defaults(manifest, defaults)
+            note = _describe_defaults(manifest, defaults)
         training.setdefault("augmentation", default_augmentation().model_dump())
-        _check_keys(content, RunConfig, "")
+        _check_keys(content, "")
         config = with_defaults(RunConfig.model_validate(content), sample=is_sample(sources.users))
         labelling = with_absolute_model(config.labelling, folder)
         config = config.model_copy(update={"labelling": labelling})
@@ -151,6 +135,54 @@ def run_of(content: Mapping[str, Any], folder: Path, where: str = "settings") ->
         raise RunFileError(
             f"{where}: {describe_error(error)}", hint="fedbus run show RUN --toml prints a valid file"
         ) from None
+
+
+def run_of_choices(choices: Settings, folder: Path = Path(), *, earlier: RunConfig | None = None) -> RunFile:
+    """Return the run for the settings that a user has chosen with options or in a form, after all checks.
+
+    Its config lists all settings of the strategy, including the defaults.
+
+    Args:
+        choices: settings with the names of ``RunConfig``.
+        folder: start of relative paths.
+        earlier: the config of a run whose settings apply unless they are chosen.
+
+    Raises:
+        FedbusError: the strategy, one of its settings or the encoding is unknown. See also ``run_of``.
+    """
+    if choices.get("labelling", {}).get("provider") not in (None, "truth"):
+        choices = tables_merged(choices, {"labelling": {"error_rate": 0.0}})
+    file = run_of(choices if earlier is None else merge_settings(earlier, choices), folder)
+    strategy_settings = create_strategy(file.config.strategy, file.config.strategy_settings).model_dump()
+    config = file.config.model_copy(update={"strategy_settings": strategy_settings})
+    check_settings(config)
+    return replace(file, config=config)
+
+
+def merge_settings(earlier: RunConfig, changes: Settings) -> dict[str, Any]:
+    """Return a run's settings with these changes, in which ``None`` stands for the default.
+
+    Settings that depend on a changed one get their defaults again.
+    """
+    content = earlier.model_dump(mode="json")
+    labelling, training = content["labelling"], content["training"]
+    if changes.get("training", {}).get("select", earlier.steps.select) != earlier.steps.select:
+        for name in ("select", "augmentations", "batch_size"):
+            training.pop(name, None)
+    if changes.get("strategy", earlier.strategy) != earlier.strategy:
+        content.pop("strategy_settings", None)
+    if "sources" in changes:
+        # The default depends on the data: only in the bundled sample, some labels are replaced by wrong ones.
+        labelling.pop("error_rate")
+    if changes.get("labelling", {}).get("provider") not in (None, "model") and earlier.labelling.provider == "model":
+        # Other providers do not have this model.
+        labelling.pop("model")
+    return _without_none(tables_merged(content, changes))
+
+
+def _without_none(table: Settings) -> dict[str, Any]:
+    given = ((name, value) for name, value in table.items() if value is not None)
+    return {name: _without_none(value) if isinstance(value, Mapping) else value for name, value in given}
 
 
 def with_absolute_model(spec: LabellingSpec, folder: Path) -> LabellingSpec:
@@ -164,58 +196,36 @@ def with_absolute_model(spec: LabellingSpec, folder: Path) -> LabellingSpec:
     return spec.model_copy(update={"model": str(path.absolute())})
 
 
-def config_names(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return settings with the names and values that ``RunConfig`` has for them.
+def config_names(settings: Settings, table: str = "") -> dict[str, Any]:
+    """Return settings with the names and values that ``RunConfig`` has for them. Run files may use these too.
+
+    Args:
+        table: the path of the table that has the settings.
 
     Raises:
         RunFileError: a setting is given under both names, or a table of settings has another value.
     """
-    result = _renamed(settings, NAMES[""])
-    for table, example in TABLES.items():
-        if not isinstance(result.get(table, {}), Mapping):
-            raise RunFileError(f"{table} is a table of settings", hint=f"set one of them, such as {table}.{example}")
-    if "training" in result:
-        result["training"] = _renamed(result["training"], NAMES["training"])
-    return result
-
-
-def _renamed(table: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
+    known = {name: each for each in settings_in(table) for name in (each.name, each.field_name)}
     result: dict[str, Any] = {}
-    for name, value in table.items():
-        config_name = names.get(name, name)
-        if config_name in result:
-            both = next(f"{new} and {old}" for new, old in names.items() if old == config_name)
-            raise RunFileError(f"{both} are the same setting", hint="leave one of them out")
-        result[config_name] = config_value(config_name, value)
+    for name, value in settings.items():
+        if (setting := known.get(name)) is None:
+            result[name] = value
+        elif setting.field_name in result:
+            raise RunFileError(
+                f"{setting.name} and {setting.field_name} are the same setting", hint="leave one of them out"
+            )
+        elif setting.is_table and isinstance(value, Mapping):
+            result[setting.field_name] = config_names(value, setting.path)
+        elif example := _TABLES.get(setting.path):
+            raise RunFileError(f"{name} is a table of settings", hint=f"set one of them, such as {name}.{example}")
+        else:
+            result[setting.field_name] = setting.stored(value)
     return result
-
-
-def config_value(config_name: str, value: Any) -> Any:
-    """Return the value that ``RunConfig`` has for this value of a setting."""
-    if config_name == "clip_to_median" and value == 0:
-        # 0 means "never", as for the option.
-        return None
-    return VALUES.get(config_name, {}).get(value, value) if isinstance(value, str) else value
-
-
-def file_names(content: Mapping[str, Any]) -> dict[str, Any]:
-    """Return settings of a ``RunConfig`` with the names and values of run files, the inverse of ``config_names``."""
-
-    def renamed(table: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
-        new_names = {old: new for new, old in names.items()}
-        return {new_names.get(name, name): _file_value(name, value) for name, value in table.items()}
-
-    result = renamed(content, NAMES[""])
-    return result | {table: renamed(result[table], NAMES[table]) for table in NAMES if table in result}
-
-
-def _file_value(config_name: str, value: Any) -> Any:
-    return next((new for new, old in VALUES.get(config_name, {}).items() if old == value), value)
 
 
 def as_toml(started: RunStarted) -> str:
     """Return a run file that starts the same run again on the same bus."""
-    return HEAD.format(
+    return _HEAD.format(
         run=started.run, partition=json.dumps(started.partition or RunSources.partition)
     ) + settings_toml(started.config, objects_of(started).model_copy(update={"forked_from": started.forked_from}))
 
@@ -238,67 +248,42 @@ def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = N
     return "\n".join(_lines(content)) + "\n"
 
 
-def _sources(content: Mapping[str, Any], folder: Path) -> RunSources:
-    sources = _Sources.model_validate(content)
-    sites = tuple(folder / site for site in sources.sites)
-    held_out = None if sources.held_out is None else folder / sources.held_out
-    return RunSources(folder / sources.artifacts, folder / sources.data, held_out, sources.partition, sites)
+def _sources(content: Settings, folder: Path) -> RunSources:
+    spec = SourcesSpec.model_validate(content)
+    artifacts, data = folder / (spec.artifacts or RunSources.artifacts), folder / (spec.data or RunSources.users)
+    held_out = None if spec.held_out is None else folder / spec.held_out
+    return RunSources(artifacts, data, held_out, spec.partition, tuple(folder / site for site in spec.sites))
 
 
-def _check_keys(content: Mapping[str, Any], schema: type[BaseModel], table: str) -> None:
-    """Reject unknown settings. Pydantic would ignore them, so a misspelt setting would have no effect."""
+def _check_keys(content: Settings, table: str) -> None:
+    """Reject unknown settings, with a hint at the one that may be meant."""
+    known = {each.field_name: each for each in settings_in(table)}
     for name, value in content.items():
-        if name not in schema.model_fields:
-            if not table and name in _Sources.model_fields:
+        if name not in known:
+            if not table and name in SourcesSpec.model_fields:
                 raise RunFileError(f"{name} belongs under sources", hint=f"write sources.{name}")
-            known = _names_in(schema, table)
-            suggestion = f"did you mean {near}? " if (near := _similar(name, table, known)) else ""
+            names = [each.name for each in known.values()]
+            suggestion = f"did you mean {near}? " if (near := _similar(name, table, names)) else ""
             raise RunFileError(
                 f"a run has no setting {f'{table}.' if table else ''}{name}",
-                hint=f"{suggestion}there are {', '.join(known)}",
+                hint=f"{suggestion}there are {', '.join(names)}",
             )
-        if isinstance(value, Mapping) and (inner := _tables_in(schema).get(name)):
-            _check_keys(value, inner, f"{table}.{name}" if table else name)
-
-
-def _tables_in(schema: type[BaseModel]) -> dict[str, type[BaseModel]]:
-    """Return the settings of a schema that are tables, with their own schemas."""
-    return {
-        name: kind
-        for name, field in schema.model_fields.items()
-        for kind in get_args(field.annotation) or (field.annotation,)
-        if isinstance(kind, type) and issubclass(kind, BaseModel)
-    }
-
-
-def _names_in(schema: type[BaseModel], table: str) -> list[str]:
-    """Return the names that run files have for the settings of a table."""
-    new_names = {old: new for new, old in NAMES.get(table, {}).items()}
-    return [new_names.get(name, name) for name in schema.model_fields] + ([] if table else ["sources"])
-
-
-def _paths(schema: type[BaseModel] = RunConfig, table: str = "") -> Iterator[str]:
-    """Yield the dotted names of all settings, those of a table before those of the tables in it."""
-    prefix = f"{table}." if table else ""
-    yield from (f"{prefix}{name}" for name in _names_in(schema, table))
-    for name, inner in _tables_in(schema).items():
-        yield from _paths(inner, f"{prefix}{name}")
+        if known[name].is_table and isinstance(value, Mapping):
+            _check_keys(value, known[name].path)
 
 
 def _similar(name: str, table: str, known: Sequence[str]) -> str:
     """Return a setting that an unknown name in this table may stand for, or an empty text."""
-    paths: dict[str, str] = {}
-    for path in _paths():
-        paths.setdefault(path.rpartition(".")[2], path)
-    if name not in paths:
+    keys = {each.name: each.key for each in reversed(list(all_settings().values()))}
+    if name not in keys:
         if near := get_close_matches(name, known, n=1):
             return near[0]
-        name = next(iter(get_close_matches(name, paths, n=1)), "")
-    path = paths.get(name, "")
-    return f"{path} outside of [{table}]" if table and path else path
+        name = next(iter(get_close_matches(name, keys, n=1)), "")
+    key = keys.get(name, "")
+    return f"{key} outside of [{table}]" if table and key else key
 
 
-def _lines(content: Mapping[str, Any], table: str = "") -> Iterator[str]:
+def _lines(content: Settings, table: str = "") -> Iterator[str]:
     # TOML has no null. A missing setting means the same.
     plain = {name: value for name, value in content.items() if not isinstance(value, Mapping) and value is not None}
     if table and plain:
@@ -311,20 +296,7 @@ def _lines(content: Mapping[str, Any], table: str = "") -> Iterator[str]:
             yield from _lines(value, f"{table}.{name}" if table else name)
 
 
-def demo_strategy(users: Path, artifacts: Path) -> str | None:
-    """Return a strategy with which this model forgets less than with the default one, or None.
-
-    Args:
-        users: the folder with the users' data.
-    """
-    if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
-        return Anchored.NAME
-    manifest = load_manifest(artifacts, verify=False)
-    fits = not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
-    return Whitened.NAME if fits else None
-
-
-def defaults_of(manifest: ArtifactManifest, training: Mapping[str, Any]) -> dict[str, Any]:
+def _model_defaults(manifest: ArtifactManifest, training: Settings) -> dict[str, Any]:
     """Return the defaults of a model for the settings that ``training`` does not contain.
 
     Args:
@@ -348,10 +320,9 @@ def defaults_of(manifest: ArtifactManifest, training: Mapping[str, Any]) -> dict
     return {name: value for name, value in defaults.items() if name not in training}
 
 
-def describe_defaults(manifest: ArtifactManifest, defaults: Mapping[str, Any]) -> str:
-    """Return a sentence about the examples and epochs in the result of ``defaults_of``, or an empty text."""
+def _describe_defaults(manifest: ArtifactManifest, defaults: Settings) -> str:
+    """Return a sentence about the examples and epochs in the result of ``_model_defaults``, or an empty text."""
     settings = {"select": f"on all {noun_for_examples(manifest.kind)}", "epochs": f"for {manifest.epochs} epochs"}
-    options = {"select": "--train-on", "epochs": "--epochs"}
     if defaults.get("select") == "mismatched" or not (chosen := [name for name in settings if name in defaults]):
         return ""
     if manifest.has_new_head:
@@ -361,4 +332,5 @@ def describe_defaults(manifest: ArtifactManifest, defaults: Mapping[str, Any]) -
     else:
         reason = "the model may not know these classes yet"
     training = " ".join(settings[name] for name in chosen)
-    return f"{reason}, so clients train {training} ({', '.join(options[name] for name in chosen)})"
+    options = ", ".join(all_settings()[f"training.{name}"].option for name in chosen)
+    return f"{reason}, so clients train {training} ({options})"

@@ -17,6 +17,7 @@ from fedbus.agents.core.rounds.settings import check_methods, check_settings, de
 from fedbus.agents.core.schemas.events import ForkedFrom, RunStarted, Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.setting_list import SourcesSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.location import read_site
 from fedbus.agents.runtime.run_control.attack_setup import prepare_attack, without_backdoor
@@ -63,7 +64,7 @@ class RunSources:
     artifacts: Path = DEFAULT_ARTIFACTS
     users: Path = DEFAULT_USERS_DATA
     held_out: Path | None = None
-    partition: str = "in-order"
+    partition: str = SourcesSpec().partition
     sites: tuple[Path, ...] = ()
 
     @property

@@ -1,34 +1,41 @@
-"""Describe and read the dashboard's form for a new run, and return the equivalent command and run file."""
+"""Describe and read the dashboard's form for a new run, and return the equivalent command and run file.
+
+The form has a field for each setting that has an option, except those with paths. All its values are texts.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import json
 import shlex
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
-from functools import cache, lru_cache
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Literal
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.run_config import (
-    DEFAULT_LABEL_MODEL,
-    DEFAULT_STRATEGY,
-    EXAMPLE_MODEL,
-    MAX_STALENESS,
-    LabellingSpec,
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.core.schemas.setting_list import (
+    Setting,
+    all_settings,
+    flat,
+    nested,
+    settings_with_options,
+    tables_merged,
 )
-from fedbus.agents.core.strategies.registry import built_in, create_strategy
-from fedbus.agents.runtime.run_control.data_defaults import BY_USER, partition_for
+from fedbus.agents.core.strategies.registry import built_in
+from fedbus.agents.runtime.run_control.data_defaults import partition_for
+from fedbus.agents.runtime.run_control.from_run import PARTITION_SETTINGS
 from fedbus.agents.runtime.run_control.run_file import (
     RunFile,
     RunFileError,
     RunObjects,
     objects_of,
-    run_of,
+    run_of_choices,
     settings_toml,
 )
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
@@ -41,7 +48,13 @@ from fedbus.data.dataset import MANIFEST_NAME, Dataset, load_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.partition import partition
 
-Kind = Literal["number", "choice", "text"]
+Basis = RunStarted | RunSources | None
+"""Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model."""
+_PARTITION = "sources.partition"
+_PARTITION_FIELDS = (*PARTITION_SETTINGS, _PARTITION)
+_SCHEMES = (RunSources.partition, "dirichlet:0.3", "shards:2")
+"""Partitions that the form offers for all data."""
+_NO, _YES = "no", "yes"
 
 
 @dataclass(frozen=True)
@@ -49,10 +62,10 @@ class Field:
     """A setting in the form.
 
     Attributes:
-        name: the setting in a run file, such as ``quorum.fraction``.
+        name: the path of the setting, such as ``quorum.fraction``.
         option: the equivalent option of ``fedbus run start``.
         value: the default. An empty value leaves the setting out.
-        more: whether the form hides this field under further settings.
+        more: whether the form folds this field away, under the heading ``group``.
     """
 
     name: str
@@ -60,197 +73,26 @@ class Field:
     label: str
     help: str
     value: str
-    kind: Kind = "number"
+    kind: Literal["number", "choice", "text"]
     choices: tuple[str, ...] = ()
     more: bool = False
+    group: str = ""
 
 
-def fields() -> tuple[Field, ...]:
-    """Return all fields in the order of the form."""
-    return (
-        Field("users", "--users", "Users", "Number of simulated users.", "100"),
-        Field("images_per_user", "--examples", "Examples", "Examples per user.", "20"),
-        Field(
-            "rounds", "--rounds", "Rounds", "Number of rounds. Each round aggregates updates into a new model.", "10"
-        ),
-        Field(
-            "strategy",
-            "--strategy",
-            "Strategy",
-            "Aggregation strategy. fedavg averages the updates. anchored also keeps the model near its start.",
-            DEFAULT_STRATEGY,
-            "choice",
-            tuple(built_in()),
-        ),
-        Field(
-            "quorum.fraction",
-            "--quorum",
-            "Quorum",
-            "Fraction of a round's users whose updates close it, up to 1.",
-            "1.0",
-        ),
-        Field(
-            "quorum.deadline_s",
-            "--deadline",
-            "Deadline",
-            "Seconds after which a round without its quorum is extended. By default, it fails after three such periods "
-            "in a row without any progress of a client.",
-            "300.0",
-        ),
-        Field(
-            "fraction",
-            "--fraction",
-            "Fraction",
-            "Fraction of the users that each round selects, up to 1.",
-            "1.0",
-            more=True,
-        ),
-        Field(
-            "quorum.grace_s",
-            "--grace",
-            "Grace",
-            "Seconds to wait for further updates after the quorum.",
-            "0.0",
-            more=True,
-        ),
-        Field(
-            "asynchronous.buffer",
-            "--buffer",
-            "Buffer",
-            "Train asynchronously: make a new model from this many updates, without waiting for slow clients.",
-            "",
-            more=True,
-        ),
-        Field(
-            "asynchronous.period_s",
-            "--period",
-            "Period",
-            "Train asynchronously: make a new model after this many seconds from the updates so far.",
-            "",
-            more=True,
-        ),
-        Field(
-            "asynchronous.staleness_exponent",
-            "--staleness-exponent",
-            "Staleness exponent",
-            "With a buffer or period: an update that is T models old is multiplied by (1 + T)^-exponent. Default: 0.5.",
-            "",
-            more=True,
-        ),
-        Field(
-            "asynchronous.max_staleness",
-            "--max-staleness",
-            "Largest staleness",
-            f"With a buffer or period: reject updates that are more models old. Default: {MAX_STALENESS}.",
-            "",
-            more=True,
-        ),
-        Field("seed", "--seed", "Seed", "Random seed.", "0", more=True),
-        Field(
-            "labelling.provider",
-            "--labeller",
-            "Labeller",
-            "truth uses the dataset's labels, model an image classifier, openai a vision model, recorded a file.",
-            "truth",
-            "choice",
-            ("truth", "model", "recorded", "openai"),
-            more=True,
-        ),
-        Field(
-            "labelling.model",
-            "--label-model",
-            "Model that labels",
-            f"With the labeller model: a name on the Hugging Face hub, such as {EXAMPLE_MODEL}.",
-            DEFAULT_LABEL_MODEL,
-            "text",
-            more=True,
-        ),
-        Field(
-            "labelling.error_rate",
-            "--label-noise",
-            "Wrong labels",
-            "Fraction of labels replaced by wrong ones, with the labeller truth.",
-            "0.05",
-            more=True,
-        ),
-        Field(
-            "training.learning_rate",
-            "--learning-rate",
-            "Learning rate",
-            "Learning rate of round 1. Default: that of the model.",
-            "",
-            more=True,
-        ),
-        Field(
-            "training.learning_rate_decay",
-            "--learning-rate-decay",
-            "Learning rate decay",
-            "Multiply the learning rate by this after every round.",
-            "0.85",
-            more=True,
-        ),
-        Field("training.epochs", "--epochs", "Epochs", "Local epochs that a client trains per task.", "1", more=True),
-        Field(
-            "training.augmentations",
-            "--augmentations",
-            "Augmented copies",
-            "Augmented copies of each misclassified image that is trained on. Default: 6.",
-            "",
-            more=True,
-        ),
-        Field(
-            "training.encoding",
-            "--encoding",
-            "Encoding",
-            "Encoding of uploaded updates: float32, float16, int8 or topk:FRACTION.",
-            "float32",
-            "text",
-            more=True,
-        ),
-        Field(
-            "clip_to_median",
-            "--clip-to-median",
-            "Clip to median",
-            "Scale down updates whose L2 norm exceeds this multiple of the round's median. Use 1.5 if you do not "
-            "trust all clients. Empty: never.",
-            "",
-            more=True,
-        ),
-        Field(
-            "max_update_norm",
-            "--max-update-norm",
-            "Largest norm",
-            "Reject updates with a larger L2 norm. Empty: accept any.",
-            "",
-            more=True,
-        ),
-    )
-
-
-PARTITION_FIELDS = ("users", "images_per_user")
-"""Fields that the form omits if the new run uses the data of another run, because it then has the same partition."""
-
-
-BEGINS_WITH = "begins_with"
-"""Name of the field that selects the model of another run from which a new one starts.
-
-It is not a setting, so ``read_form`` does not accept it. Its caller sets ``base_model`` of the
-argument ``like`` to the selected model instead."""
 MODELS: Mapping[str, RoundChoice] = {"its base model": 0, "its best model": BEST, "its newest model": None}
+BEGINS_WITH = Field(
+    "begins_with",
+    "--round",
+    "Start from",
+    "Model of that run from which the new run starts.",
+    next(iter(MODELS)),
+    "choice",
+    tuple(MODELS),
+)
+"""The field that selects the model of another run from which a new one starts.
 
-
-def field_of_model() -> Field:
-    """Return the field that selects the model of another run from which the new one starts."""
-    base, *_ = MODELS
-    return Field(
-        BEGINS_WITH,
-        "--round",
-        "Start from",
-        "Model of that run from which the new run starts.",
-        base,
-        "choice",
-        tuple(MODELS),
-    )
+It is not a setting, so ``read_form`` does not accept it. Its caller sets ``base_model`` of the argument ``like`` to the
+selected model instead."""
 
 
 @dataclass(frozen=True)
@@ -271,114 +113,142 @@ class LabelledSources(RunSources):
     labeller: str = "truth"
 
 
-PARTITION = "sources.partition"
-"""Name of the field that distributes the examples of own data to users."""
-_CLOSING = {"buffer", "period_s"}
-"""Settings of the table ``asynchronous`` of which a run needs at least one."""
-_IMAGES_ONLY = ("training.augmentations",)
-"""Fields that have no effect on other data than images."""
-
-
-def fields_for(sources: RunSources) -> tuple[Field, ...]:
-    """Return the fields for data that were prepared for this run, with fitting numbers of users and examples.
+def fields(like: Basis = None) -> tuple[Field, ...]:
+    """Return the fields in the order of the form, with their defaults.
 
     Raises:
-        DatasetError: there is no dataset.
+        DatasetError: ``like`` names a folder without a dataset.
     """
-    manifest = _dataset(sources.users).manifest
-    fitting = partition_for(manifest)
-    values = {
-        "users": str(fitting.users),
-        "images_per_user": str(fitting.examples),
-        "labelling.error_rate": "0",
-        "training.epochs": _epochs(sources),
-    }
-    if isinstance(sources, LabelledSources):
-        labelling = LabellingSpec.model_validate({"provider": sources.labeller})
+    settings = [each for each in settings_with_options() if not each.why_no_form]
+    settings.sort(key=lambda each: (not each.first_screen, each.first_screen))
+    if isinstance(like, RunStarted):
+        config = like.config.model_dump(mode="json")
+        values = {**dict(flat(config)), **config}
+        return tuple(_field(each, values) for each in settings if each.path not in _PARTITION_FIELDS)
+    if like is None:
+        return tuple(_field(each, {}) for each in settings)
+    manifest = _dataset(like.users).manifest
+    values = dict(zip(_PARTITION_FIELDS, partition_for(manifest), strict=True)) | _option_defaults(like)
+    if isinstance(like, LabelledSources):
+        labelling = LabellingSpec.model_validate({"provider": like.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
-    schemes = ("in-order", "dirichlet:0.3", "shards:2")
-    partition_field = Field(
-        PARTITION,
-        "--partition",
-        "Partition",
-        "by-user: one user for each owner in the data. in-order: random examples for each user. dirichlet and shards: "
-        "users with different classes.",
-        fitting.partition,
-        "choice",
-        (BY_USER, *schemes) if fitting.partition == BY_USER else schemes,
-    )
-    shown = [
-        replace(field, value=values.get(field.name, field.value))
-        for field in fields()
-        if manifest.image is not None or field.name not in _IMAGES_ONLY
-    ]
-    return (*shown[:2], partition_field, *shown[2:])
+    has_copies = manifest.image is not None
+    return tuple(_field(each, values) for each in settings if has_copies or each.path != "training.augmentations")
 
 
-def _epochs(sources: RunSources) -> str:
-    """Return the default number of local epochs for the model.
-
-    A model that fedbus suggests may still be built while the form is shown. It always has one epoch.
-    """
-    if not (sources.artifacts / ARTIFACTS_MANIFEST).is_file():
-        return "1"
-    return str(load_manifest(sources.artifacts, verify=False).epochs)
-
-
-def filled_from(started: RunStarted) -> tuple[Field, ...]:
-    """Return the fields with the settings of an existing run, except those of its partition."""
-    config = started.config.model_dump(mode="json")
-    return tuple(
-        replace(field, value=_text(_at(config, field.name))) for field in fields() if field.name not in PARTITION_FIELDS
+def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
+    """Return the field of a setting. ``values`` replace the defaults of some settings, by path."""
+    value = _text(setting, values.get(setting.path, setting.fixed_default))
+    choices = setting.choices
+    if setting.value_type is bool:
+        choices = (_NO, _YES)
+    elif setting.path == "strategy":
+        choices = tuple(built_in())
+    elif setting.path == _PARTITION:
+        choices = _SCHEMES
+    help_text = f"{setting.help} Default: {setting.default_text}." if setting.default_text else setting.help
+    if setting.is_repeated:
+        help_text += f" Write {setting.metavar}, with spaces between several."
+    if choices and value not in choices:
+        # Such a default is by-user, a class of the operator, or empty if the model decides.
+        choices = (value, *choices)
+    kind: Any = "choice" if choices else "number" if setting.value_type in (int, float) else "text"
+    is_folded = not setting.first_screen
+    return Field(
+        setting.path, setting.option, setting.label, help_text, value, kind, choices, is_folded, setting.group or ""
     )
 
 
-def read_form(texts: Mapping[str, str], like: RunStarted | RunSources | None = None) -> FormResult:
-    """Validate a form. Missing fields have their default values.
+def _text(setting: Setting, value: Any) -> str:
+    """Return the value of a setting as the text of its field."""
+    if setting.value_type is bool:
+        return _YES if value else _NO
+    if isinstance(value, Mapping):
+        words = [f"{name}={json.dumps(inner)}" for name, inner in value.items() if inner is not None]
+        if not setting.is_table:
+            return shlex.join(words)
+        # The text of a table begins with its first value, as that of an attack begins with its kind.
+        return ",".join([next(iter(value.values())), *words[1:]])
+    if isinstance(value, list):
+        return shlex.join(value)
+    return "" if value is None else str(setting.written(value))
+
+
+def _option_defaults(sources: RunSources) -> dict[str, Any]:
+    """Return those defaults for own data and their model that the form shows as numbers, by path."""
+    # A model that fedbus suggests may still be built while the form is shown. It always has one epoch.
+    is_built = (sources.artifacts / ARTIFACTS_MANIFEST).is_file()
+    epochs = load_manifest(sources.artifacts, verify=False).epochs if is_built else 1
+    return {"labelling.error_rate": 0, "training.epochs": epochs}
+
+
+def read_form(texts: Mapping[str, str], like: Basis = None) -> FormResult:
+    """Validate a form.
 
     Args:
-        texts: the entered texts by field name.
-        like: start event of a run from which the new one takes its data, model and other settings, or folders with data
-            and model. Default: the bundled data and model.
+        texts: the entered texts by field name. Missing fields have their default values.
     """
-    earlier = like if isinstance(like, RunStarted) else None
-    sources = like if isinstance(like, RunSources) else RunSources()
-    content: dict[str, Any] = {}
     try:
-        known = _fields_like(like)
-        if unknown := sorted(texts.keys() - {field.name for field in known}):
+        shown = fields(like)
+        if unknown := sorted(texts.keys() - {field.name for field in shown}):
             return FormResult(None, {unknown[0]: "there is no such setting"})
-        if earlier is not None:
-            content = earlier.config.model_dump(mode="json", exclude_none=True)
-            content["objects"] = objects_of(earlier).model_dump()
-        elif like is not None:
-            content["sources"] = {"artifacts": sources.artifacts, "data": sources.users}
-        for field in known:
-            _put(content, field.name, _text_of(field, texts))
-        if not content["asynchronous"].keys() & _CLOSING:
-            # The other settings of this table have no effect in a synchronous run.
-            del content["asynchronous"]
-        if earlier is not None and content["strategy"] != earlier.config.strategy:
-            content.pop("strategy_settings", None)
-        run = run_of(content, Path())
-        check_settings(run.config)
-        # The event run.started contains all settings of the strategy, including its defaults.
-        strategy_settings = create_strategy(run.config.strategy, run.config.strategy_settings).model_dump()
-        run = replace(run, config=run.config.model_copy(update={"strategy_settings": strategy_settings}))
+        choices: dict[str, Any] = {}
+        for field, text in _entered(shown, texts).items():
+            try:
+                # An earlier run has given the others, and some of them have to change with the changed ones.
+                if text != field.value if isinstance(like, RunStarted) else text:
+                    choices = tables_merged(choices, _choice(field, text))
+            except ValueError as error:
+                return FormResult(None, {field.name: str(error).replace(field.option, "this field")})
+        if isinstance(like, RunStarted):
+            choices = tables_merged(choices, nested(dict.fromkeys(_unused_tables(shown, texts))))
+            return FormResult(
+                run_of_choices({**choices, "objects": objects_of(like).model_dump()}, earlier=like.config)
+            )
+        sources = like or RunSources()
+        run = run_of_choices(
+            tables_merged(choices, {"sources": {"artifacts": sources.artifacts, "data": sources.users}})
+        )
+        assert isinstance(run.sources, RunSources)
+        config = run.config
+        partition(
+            _dataset(sources.users), config.users, config.images_per_user, run.sources.partition, seed=config.seed
+        )
+        return FormResult(run)
+    except PartitionError as error:
+        return FormResult(None, {"users": error.message})
     except RunFileError as error:
         cause = error.__context__
-        if not isinstance(cause, ValidationError):
-            return FormResult(None, {"": error.message})
-        return FormResult(None, dict(_by_field(cause)))
+        return FormResult(None, dict(_by_field(cause)) if isinstance(cause, ValidationError) else {"": error.message})
     except FedbusError as error:
         return FormResult(None, {"": f"{error.message} ({error.hint})" if error.hint else error.message})
-    if isinstance(run.sources, RunSources):
-        config, scheme = run.config, run.sources.partition
-        try:
-            partition(_dataset(sources.users), config.users, config.images_per_user, scheme, seed=config.seed)
-        except PartitionError as error:
-            return FormResult(None, {"users": error.message})
-    return FormResult(run)
+
+
+def _choice(field: Field, text: str) -> dict[str, Any]:
+    """Return the text of a field as a setting in its tables. ``None`` stands for a value that is left out.
+
+    Raises:
+        ValueError: the entries of a repeated setting cannot be read.
+    """
+    setting = all_settings()[field.name]
+    value = setting.parse(shlex.split(text) if setting.is_repeated else text) if text else None
+    if isinstance(value, dict):
+        # Entries that were deleted from the field must not come back from the earlier run.
+        value = dict.fromkeys(setting.parse(shlex.split(field.value))) | value
+    return nested({field.name: value})
+
+
+def _entered(shown: Sequence[Field], texts: Mapping[str, str]) -> dict[Field, str]:
+    """Return the text of each field that has an effect."""
+    unused = _unused_tables(shown, texts)
+    return {field: _text_of(field, texts) for field in shown if all_settings()[field.name].table not in unused}
+
+
+def _unused_tables(shown: Sequence[Field], texts: Mapping[str, str]) -> set[str]:
+    """Return the optional tables whose settings without a default are all empty, such as buffer and period."""
+    settings = {field: setting for field in shown if (setting := all_settings()[field.name]).is_optional}
+    used = {each.table for field, each in settings.items() if each.fixed_default is None and _text_of(field, texts)}
+    return {each.table for each in settings.values()} - used
 
 
 def _text_of(field: Field, texts: Mapping[str, str]) -> str:
@@ -387,10 +257,13 @@ def _text_of(field: Field, texts: Mapping[str, str]) -> str:
     return text or (field.value if field.kind == "choice" else "")
 
 
-def _fields_like(like: RunStarted | RunSources | None) -> tuple[Field, ...]:
-    if like is None:
-        return fields()
-    return filled_from(like) if isinstance(like, RunStarted) else fields_for(like)
+def _by_field(error: ValidationError) -> Iterator[tuple[str, str]]:
+    for details in error.errors(include_url=False, include_input=False):
+        path = ".".join(map(str, details["loc"]))
+        # The fault can be in a part of a field, as in attack.users.
+        name = next((each.path for each in settings_with_options() if path.startswith(f"{each.path}.")), path)
+        single = ValidationError.from_exception_data(error.title, [details])  # type: ignore[list-item]
+        yield name, describe_error(single).removeprefix(f"{name}: ")
 
 
 def _dataset(folder: Path) -> Dataset:
@@ -409,7 +282,7 @@ def as_file(run: RunFile) -> str:
     return settings_toml(run.config, run.sources if isinstance(run.sources, RunObjects | RunSources) else None)
 
 
-def as_command(name: str, texts: Mapping[str, str], like: RunStarted | RunSources | None = None) -> str:
+def as_command(name: str, texts: Mapping[str, str], like: Basis = None) -> str:
     """Return the command that starts the same run.
 
     If ``like`` is a run, the command reads the file run.toml, which must contain the text of ``as_file``.
@@ -420,54 +293,22 @@ def as_command(name: str, texts: Mapping[str, str], like: RunStarted | RunSource
     defaults = {field.name: field.value for field in fields()}
     if like is not None:
         words += ["--data", str(like.users), "--artifacts", str(like.artifacts)]
-        defaults |= {
-            PARTITION: RunSources.partition,
-            "labelling.error_rate": "0",
-            "training.epochs": _epochs(like),
+        # With --data, the command would choose a partition itself.
+        defaults |= dict.fromkeys(_PARTITION_FIELDS, "") | {
+            path: str(value) for path, value in _option_defaults(like).items()
         }
-    is_asynchronous = any(texts.get(f"asynchronous.{name}", "").strip() for name in _CLOSING)
-    for field in _fields_like(like):
-        text = _text_of(field, texts)
-        if field.name.startswith("asynchronous.") and not is_asynchronous:
+        if texts.get("training.select") or texts.get("training.augmentations"):
+            # These two can change the model's default of epochs.
+            defaults["training.epochs"] = ""
+    for field, text in _entered(fields(like), texts).items():
+        setting = all_settings()[field.name]
+        if text in ("", defaults[field.name]):
             continue
-        if text:
-            words += [field.option, text] if text != defaults[field.name] else []
-        elif field.value and not _value_if_empty(field.name):
-            # An empty field turns this limit off. On the command line, 0 does.
-            words += [field.option, "0"]
+        if setting.value_type is bool:
+            words.append(field.option)
+            continue
+        # An unclosed quote is a problem of the form, whose command is then not shown.
+        with contextlib.suppress(ValueError):
+            for entry in shlex.split(text) if setting.is_repeated else [text]:
+                words += [field.option, entry]
     return shlex.join(words)
-
-
-@cache
-def _value_if_empty(name: str) -> str:
-    """Return the value that ``read_form`` gives a setting whose field is empty. It is empty for a limit that is off."""
-    run = read_form({name: ""}).run
-    return "" if run is None else _text(_at(run.config.model_dump(mode="json"), name))
-
-
-def _by_field(error: ValidationError) -> Iterator[tuple[str, str]]:
-    for details in error.errors(include_url=False, include_input=False):
-        name = ".".join(map(str, details["loc"]))
-        single = ValidationError.from_exception_data(error.title, [details])  # type: ignore[list-item]
-        yield name, describe_error(single).removeprefix(f"{name}: ")
-
-
-def _at(content: Mapping[str, Any], path: str) -> object:
-    value: Any = content
-    for part in path.split("."):
-        value = value.get(part) if isinstance(value, Mapping) else None
-    return value
-
-
-def _text(value: object) -> str:
-    return "" if value is None else str(value)
-
-
-def _put(content: dict[str, Any], path: str, text: str) -> None:
-    *tables, name = path.split(".")
-    for table in tables:
-        content = content.setdefault(table, {})
-    if text:
-        content[name] = text
-    else:
-        content.pop(name, None)

@@ -13,12 +13,10 @@ OPTIONS = {
     "--go": "--start-round",
     "--images": "--examples",
     "--license": "--licence",
-    "--over-norm": "--norm-action",
     "--prefix": "--backbone-dtype",
-    "--select": "--train-on",
     "--speaker": "--user-pattern",
 }
-"""Options by their alias, in every ``AliasCommand`` that has the option."""
+"""Options by their alias, in every ``AliasCommand`` that has the option. Settings of a run declare their own."""
 
 
 class AliasGroup(TyperGroup):
@@ -35,8 +33,9 @@ class AliasCommand(TyperCommand):
     def make_parser(self, ctx: Any) -> Any:
         """Return the parser of the command line."""
         parser = super().make_parser(ctx)
+        aliases = OPTIONS | getattr(self.callback, "option_aliases", {})
         for option in self.params:
-            for alias, name in OPTIONS.items():
+            for alias, name in aliases.items():
                 if name in option.opts:
                     hidden = copy.copy(option)
                     hidden.opts, hidden.secondary_opts = [alias], []

@@ -9,26 +9,16 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.tools.analysis.text_tables import (
-    ruled_table,
-)
-from fedbus.agents.tools.cli import options as o
+from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.long_running import INTERRUPTED
-from fedbus.agents.tools.cli.run_config_options import DataOptions, fit_to_data, given_settings, is_given
-from fedbus.agents.tools.cli.run_options import with_options_of
-from fedbus.agents.tools.cli.runs import run_start
+from fedbus.agents.tools.cli.options import given_settings, with_settings
+from fedbus.agents.tools.cli.run_options import fit_to_data, with_counts
 from fedbus.agents.tools.cli.sweep import measure_of
-from fedbus.agents.tools.experiments.comparison import (
-    Comparison,
-    plan_comparison,
-)
-from fedbus.agents.tools.experiments.grid import Settings
+from fedbus.agents.tools.experiments.comparison import Comparison, plan_comparison
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import (
-    MEASURES,
-)
+from fedbus.agents.tools.experiments.scores import MEASURES
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS
 
 METHOD = (
@@ -36,12 +26,8 @@ METHOD = (
 )
 
 
-@with_options_of(
-    run_start,
-    without=("name", "start_round", "settings", "from_run", "from_round", "site", "seed", "strategy", "strategy_set"),
-)
+@with_settings(without=["sources.sites", "seed", "strategy", "strategy_settings"])
 def compare(
-    context: typer.Context,
     first: Annotated[str, typer.Argument(metavar="A", help=f"A method: {METHOD}.")],
     second: Annotated[str, typer.Argument(metavar="B", help="The method to compare it with.")],
     seeds: Annotated[
@@ -49,8 +35,8 @@ def compare(
         typer.Option("--seeds", min=1, max=1_000, help=f"Runs of each method. Default: {DEFAULT_SEEDS}."),
     ] = None,
     first_seed: Annotated[
-        int, typer.Option("--seed", min=0, max=2**31, help="The first seed. The others follow it.")
-    ] = 0,
+        int | None, typer.Option("--seed", min=0, max=2**31, help="The first seed. The others follow it. Default: 0.")
+    ] = None,
     metric: Annotated[
         str | None,
         typer.Option(
@@ -74,7 +60,6 @@ def compare(
         int | None,
         typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
     ] = None,
-    users: o.Users = 100,
     **options: Any,
 ) -> None:
     """Compare two methods: simulate both with the same seeds, and print the difference with its 95% interval.
@@ -83,10 +68,9 @@ def compare(
     comparison with the seeds that have finished.
     """
     wanted = measure_of(metric)
-    given = _settings(context, {**options, "users": users})
-    seed = first_seed if is_given(context, "first_seed") else None
+    given = with_counts(fit_to_data(given_settings(options)))
     planned = plan_comparison(
-        (first, second), given, seeds=seeds, first_seed=seed, measure=wanted, report=print_progress
+        (first, second), given, seeds=seeds, first_seed=first_seed, measure=wanted, report=print_progress
     )
     sides = planned.first, planned.second
     for letter, side in zip("AB", sides, strict=True):
@@ -107,22 +91,6 @@ def compare(
         raise typer.Exit(INTERRUPTED)
     if state.problems or not result.pairs:
         raise typer.Exit(1)
-
-
-def _settings(context: typer.Context, options: dict[str, Any]) -> Settings:
-    """Return the options on the command line as settings of a run file, with a model that fits ``--data``."""
-    settings = given_settings(context, options["users"])
-    sources = settings.get("sources", {})
-    if is_given(context, "data"):
-        fitting = fit_to_data(
-            context,
-            options["data"],
-            DataOptions(options["artifacts"], options["users"], options["examples"], options["partition"]),
-        )
-        settings |= {"users": fitting.users, "images_per_user": fitting.examples}
-        sources |= {"artifacts": fitting.artifacts, "partition": fitting.partition}
-    settings["sources"] = sources
-    return settings
 
 
 def _so_far(comparison: Comparison) -> str:

@@ -7,31 +7,24 @@ from typing import Annotated, Any
 
 import typer
 
-from fedbus.agents.runtime.run_control.data_models import read_run_with_model
-from fedbus.agents.tools.analysis.text_tables import (
-    ruled_table,
-)
-from fedbus.agents.tools.cli import options as o
+from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.long_running import INTERRUPTED
+from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
-from fedbus.agents.tools.cli.run_options import run_of_options, with_options_of
-from fedbus.agents.tools.cli.runs import reject_other_options, run_start
+from fedbus.agents.tools.cli.run_options import ConfigFile, run_of_command
 from fedbus.agents.tools.cli.simulate import Devices, Workers
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import (
-    common_metric,
-)
+from fedbus.agents.tools.experiments.scores import common_metric
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.files import some_of
 
 
-@with_options_of(run_start, without=("name", "start_round", "from_run", "from_round", "site"))
+@with_settings(without=["sources.sites"])
 def cross_validate(
-    context: typer.Context,
     folds: Annotated[
         str,
         typer.Option(
@@ -43,18 +36,14 @@ def cross_validate(
     ] = EXPERIMENTS / "cross-validate",
     workers: Workers = None,
     devices: Devices = None,
-    users: o.Users = 100,
+    config_file: ConfigFile = None,
     **options: Any,
 ) -> None:
     """Measure how a model does for new users: divide the users into folds, and hold out each fold in one simulation.
 
     The folds have the users of --data and of its held-out part. Exit with 1 if a run failed.
     """
-    if options["settings"] is None:
-        file = run_of_options(context, {**options, "users": users})
-    else:
-        reject_other_options(context, ("folds", "out", "workers", "devices"))
-        file = read_run_with_model(options["settings"], print_progress)
+    file = run_of_command(options, config_file)
     with temporary_folder("folds") as folder:
         with progress_bar("writing folds") as show:
             planned = plan_folds(file, folds, folder, devices=devices or "", progress=show)

@@ -8,11 +8,11 @@ from typing import Annotated
 
 import typer
 
+from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.tools.cli import data_prepare, labels
 from fedbus.agents.tools.cli.aliases import AliasCommand, AliasGroup
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import SHOWN, print_line
-from fedbus.agents.tools.cli.options import EXAMPLES, SEED
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data import json_files
@@ -76,9 +76,9 @@ def duplicates(
 def partition_command(
     dataset: Annotated[Path, typer.Argument(help="Dataset folder.")],
     users: Annotated[int, typer.Option(min=1, help="Number of users to partition the examples across.")] = 100,
-    examples: Annotated[int, typer.Option("--examples", min=1, help=EXAMPLES)] = 20,
+    examples: Annotated[int, typer.Option("--examples", min=1, help=all_settings()["images_per_user"].help)] = 20,
     scheme: Annotated[str, typer.Option(help=f"Partition scheme: {SCHEMES}.")] = "iid",
-    seed: Annotated[int, typer.Option(min=0, help=SEED)] = 0,
+    seed: Annotated[int, typer.Option(min=0, help="Random seed. The same seed gives the same result.")] = 0,
     out: Annotated[
         Path | None, typer.Option("--out", "-o", help="Write the example ids of each user to this JSON file.")
     ] = None,

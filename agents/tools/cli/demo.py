@@ -4,20 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
-from fedbus.agents.core.schemas.run_config import LEARNING_RATE_DECAY, RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.setting_list import Settings, all_settings
+from fedbus.agents.core.strategies.fedavg import Anchored
+from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.agents.runtime.run_control.run_file import demo_strategy
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
 from fedbus.agents.tools.analysis.model_export import (
@@ -29,15 +32,15 @@ from fedbus.agents.tools.analysis.model_export import (
 )
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.cli import options as o
 from fedbus.agents.tools.cli.console import console, errors, print_notice
 from fedbus.agents.tools.cli.demo_data import is_prepared, label_held_out, prepare_source
 from fedbus.agents.tools.cli.expected_time import expected_first_round
 from fedbus.agents.tools.cli.long_running import INTERRUPTED, Threads, until_interrupted
+from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.progress_bar import busy_with
 from fedbus.agents.tools.cli.report import make_report
-from fedbus.agents.tools.cli.run_config_options import DataOptions, fit_to_data, is_given, make_config, parse_labeller
 from fedbus.agents.tools.cli.run_display import run_display
+from fedbus.agents.tools.cli.run_options import check_labeller, fit_to_data, run_of_settings
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.serve import given_clients
 from fedbus.agents.tools.cli.stall_diagnosis import stall_diagnosis
@@ -47,6 +50,7 @@ from fedbus.agents.tools.cli.watch import follow_to_the_end
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import running_system
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import configure
@@ -64,11 +68,15 @@ NEWEST = "newest"
 """Folder of the newest model, if another one is the best."""
 
 
+@with_settings(
+    without=["sources.sites"],
+    data={
+        "help": "Photos, a table or texts, of which a fifth is held out for the evaluation; or a dataset folder that "
+        "fedbus data prepare wrote."
+    },
+    strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
+)
 def demo(
-    context: typer.Context,
-    users: o.Users = 100,
-    examples: o.Examples = 20,
-    rounds: o.Rounds = 10,
     clients: Annotated[
         str,
         typer.Option(
@@ -77,13 +85,6 @@ def demo(
             "installed (browser:1 with --model), else native:2.",
         ),
     ] = "",
-    seed: o.Seed = 0,
-    quorum: o.Quorum = 1.0,
-    fraction: o.Fraction = 1.0,
-    buffer: o.Buffer = None,
-    period: o.Period = None,
-    staleness_exponent: o.StalenessExponent = None,
-    max_staleness: o.MaxStaleness = None,
     out: Annotated[
         Path | None,
         typer.Option("--out", help="Folder for the report, the recording and the model. Default: runs/RUN."),
@@ -96,50 +97,27 @@ def demo(
             f"{DEFAULT_MODEL}, or a folder written by save_pretrained. It is built once, and kept.",
         ),
     ] = None,
-    artifacts: o.Artifacts = o.ARTIFACTS,
-    data: Annotated[
-        Path,
-        typer.Option(
-            "--data",
-            help="Photos, a table or texts, of which a fifth is held out for the evaluation; or a dataset folder that "
-            "fedbus data prepare wrote.",
-        ),
-    ] = o.DATA,
-    held_out: o.HeldOut = None,
-    labeller: o.Labeller = "truth",
-    label_model: o.LabelModel = o.LABEL_MODEL,
-    label_noise: o.LabelNoise = None,
-    partition: o.Partition = "in-order",
-    learning_rate: o.LearningRate = None,
-    learning_rate_decay: o.LearningRateDecay = LEARNING_RATE_DECAY,
-    epochs: o.Epochs = None,
-    train_on: o.TrainOn = None,
-    batch_size: o.BatchSize = None,
-    time_limit: o.TimeLimit = None,
-    encoding: o.Encoding = "float32",
-    clip_to_median: o.ClipToMedian = 0.0,
-    strategy: o.StrategyName = None,
-    strategy_set: o.StrategySet = None,
-    deadline: o.Deadline = 300.0,
     threads: Threads = None,
     port: Annotated[
         int, typer.Option("--port", min=0, max=65_535, help="Port of the dashboard. 0: any free port.")
     ] = 0,
+    **options: Any,
 ) -> None:
     """Train once on this machine, and write a report. Exit with 0 if the run completed.
 
     This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, the same command
     continues.
     """
-    if model is not None and is_given(context, "artifacts"):
+    settings, data = given_settings(options), options["data"]
+    if model is not None and options["artifacts"] is not None:
         raise typer.BadParameter("--model builds a model, and --artifacts names one; leave out one of them")
-    if model is not None and (not is_given(context, "data") or is_prepared(data)):
+    if model is not None and (data is None or is_prepared(data)):
         raise typer.BadParameter(
             "--model needs photos (--data FOLDER); for a prepared dataset, build the model with fedbus artifacts build"
         )
-    if is_given(context, "data") and not data.exists():
+    if data is not None and not data.exists():
         raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
-    parse_labeller(labeller)
+    labelling = check_labeller(settings)
     # Each tab would hold a copy of a pretrained model, so a single one uses all cores.
     mix = given_clients(clients) if clients else default_clients(browsers=1 if model else 2)
     if model and mix == ClientMix(browser=1):
@@ -148,51 +126,21 @@ def demo(
         find_chromium()
         check_page()
     configure("demo")
-    check_provider(labeller, LabellerSettings())
-    with demo_folder(out, context.params) as (run, out, continues):
+    check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
+    with demo_folder(out, {**settings, "model": model}) as (run, out, continues):
         check_report_outputs(out)
         check_recording_output(out / RECORDING)
         check_model_outputs(out)
         if continues:
             console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
-        is_new, built = is_given(context, "data") and not is_prepared(data), None
+        is_new, has_labels = data is not None and not is_prepared(data), labelling.provider == "truth"
         if is_new:
-            data, built = prepare_source(data, out / DATA, model=model, has_labels=labeller == "truth", seed=seed)
-        artifacts, users, examples, partition = fit_to_data(
-            context, data, DataOptions(artifacts, users, examples, partition), artifacts=built
-        )
-        if strategy is None and (strategy := demo_strategy(data, artifacts)):
-            console.print(f"the demo uses --strategy {strategy}, which forgets less than fedavg", soft_wrap=True)
-        config = make_config(
-            artifacts=artifacts,
-            data=data,
-            users=users,
-            images=examples,
-            rounds=rounds,
-            seed=seed,
-            quorum=quorum,
-            fraction=fraction,
-            buffer=buffer,
-            period=period,
-            staleness_exponent=staleness_exponent,
-            max_staleness=max_staleness,
-            labeller=labeller,
-            label_model=label_model,
-            label_noise=label_noise,
-            deadline=deadline,
-            learning_rate=learning_rate,
-            learning_rate_decay=learning_rate_decay,
-            epochs=epochs,
-            select=train_on,
-            batch_size=batch_size,
-            time_limit=time_limit,
-            encoding=encoding,
-            clip_to_median=clip_to_median,
-            strategy=strategy,
-            strategy_set=strategy_set,
-        )
-        labelled = label_held_out(data, config.labelling) if is_new and config.labelling.provider != "truth" else 1.0
-        sources = RunSources(artifacts, data, held_out, partition)
+            seed = settings.get("seed", all_settings()["seed"].default)
+            settings["sources"] |= prepare_source(data, out / DATA, model=model, has_labels=has_labels, seed=seed)
+        file = run_of_settings(_with_strategy(fit_to_data(settings)))
+        config, sources = file.config, file.sources
+        assert isinstance(sources, RunSources)
+        labelled = label_held_out(sources.users, config.labelling) if is_new and not has_labels else 1.0
         # Find errors in the data before anything is started.
         read = read_sources(config, sources)
         if not continues and (expected := expected_first_round(config, sources, read, mix, labelled)):
@@ -205,6 +153,29 @@ def demo(
             raise typer.Exit(INTERRUPTED)
     if status != "completed":
         raise typer.Exit(1)
+
+
+def demo_strategy(users: Path, artifacts: Path) -> str | None:
+    """Return a strategy with which this model forgets less than with the default one, or None.
+
+    Args:
+        users: the folder with the users' data.
+    """
+    if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
+        return Anchored.NAME
+    manifest = load_manifest(artifacts, verify=False)
+    fits = not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
+    return Whitened.NAME if fits else None
+
+
+def _with_strategy(settings: Settings) -> Settings:
+    """Return the settings with the strategy of the demo, unless they name one."""
+    sources = settings.get("sources", {})
+    users, artifacts = sources.get("data", RunSources.users), sources.get("artifacts", RunSources.artifacts)
+    if "strategy" in settings or not (strategy := demo_strategy(users, artifacts)):
+        return settings
+    console.print(f"the demo uses --strategy {strategy}, which forgets less than fedavg", soft_wrap=True)
+    return {**settings, "strategy": strategy}
 
 
 def default_clients(browsers: int = 2) -> ClientMix:

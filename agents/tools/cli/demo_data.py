@@ -6,7 +6,6 @@ import asyncio
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
 
 import typer
 
@@ -31,21 +30,16 @@ from fedbus.data.image_files import image_suffixes
 from fedbus.data.prepare import folder_sources
 
 
-class Prepared(NamedTuple):
-    """Folders with the users' dataset, and with the artifacts of a model if one was named."""
-
-    users: Path
-    artifacts: Path | None
-
-
 def is_prepared(data: Path) -> bool:
     """Return whether a folder has a dataset, or two that were prepared together."""
     names = (MANIFEST_NAME, JOURNAL_NAME, f"{USERS}/{MANIFEST_NAME}")
     return any((data / name).is_file() for name in names)
 
 
-def prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bool, seed: int) -> Prepared:
+def prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bool, seed: int) -> dict[str, Path]:
     """Convert a table, photos or texts into two datasets below ``out``, and build the model if one is named.
+
+    Return their folders as the table ``sources`` of a run's settings.
 
     Args:
         model: name of an image classifier on the Hugging Face hub, or a folder with one.
@@ -86,7 +80,7 @@ def prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bo
         )
         print_line(f"To change what is held out, add the option to this command, and use --data DIR/{USERS}:")
         print_line(f"  {command}")
-    return Prepared(out / USERS, artifacts)
+    return {"data": out / USERS, **({"artifacts": artifacts} if artifacts else {})}
 
 
 def label_held_out(users: Path, labelling: LabellingSpec) -> float:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -12,6 +10,8 @@ import typer
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.setting import parse_settings
+from fedbus.agents.core.schemas.setting_list import nested
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
 from fedbus.agents.runtime.run_control.from_run import Fork, fork_of, stored_sources
@@ -19,7 +19,7 @@ from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_ru
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.run_config_options import round_choice
+from fedbus.agents.tools.cli.options import round_choice
 from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 from fedbus.agents.tools.cli.simulate import (
     Devices,
@@ -31,7 +31,6 @@ from fedbus.agents.tools.cli.simulate import (
     simulate_and_write,
 )
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
-from fedbus.agents.tools.experiments.grid import nested
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.tools.simulation.simulate import SimulationOptions
 from fedbus.bus.client import Bus
@@ -73,11 +72,8 @@ def fork(
     Seeds, selected users, learning rate and momentum continue too. So a fork without --set repeats the rest of the run,
     if its rounds wait for all updates.
     """
-    fork_name, choice, settings = (
-        valid_token(name or new_run_name("fork")),
-        round_choice(at, "--at"),
-        parse_changes(changes or ()),
-    )
+    fork_name, choice = valid_token(name or new_run_name("fork")), round_choice(at, "--at")
+    settings = parse_changes(changes or [])
     if live:
         if workers or devices or recording or out or include != "summary":
             raise typer.BadParameter("--live excludes the options of simulations, such as --out")
@@ -89,24 +85,12 @@ def fork(
         simulate_and_write(fork_name, file, SimulationOptions(workers, devices), copies, outputs)
 
 
-def parse_changes(texts: Sequence[str]) -> dict[str, Any]:
-    """Parse ``NAME=VALUE`` texts to settings as in a run file. A value is JSON, or else a text.
-
-    Raises:
-        typer.BadParameter: a text is not of this form, or a name occurs twice.
-    """
-    settings: dict[str, Any] = {}
-    for text in texts:
-        name, equals, value = text.partition("=")
-        if not (name and equals):
-            raise typer.BadParameter(f"--set takes NAME=VALUE, not {text!r}")
-        if name in settings:
-            raise typer.BadParameter(f"--set has {name} more than once")
-        try:
-            settings[name] = json.loads(value)
-        except ValueError:
-            settings[name] = value
-    return nested(settings)
+def parse_changes(texts: list[str]) -> dict[str, Any]:
+    """Return the values of ``--set`` as settings in tables. Raise ``typer.BadParameter`` if one cannot be read."""
+    try:
+        return nested(parse_settings(texts, "--set", as_json=True))
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from None
 
 
 async def _copied(

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
 from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.setting_list import file_names, flat
 
 _OTHER_ROWS: dict[str, Any] = {
     **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
@@ -19,11 +19,8 @@ _OTHER_ROWS: dict[str, Any] = {
 
 def further_settings(config: RunConfig) -> dict[str, str]:
     """Return the attack, and the other settings that differ from their defaults, by their names in run files."""
-    # Import it here, because it takes long and other commands of the same module do not need it.
-    from fedbus.agents.runtime.run_control.run_file import file_names
-
     content = config.model_dump(mode="json", exclude=_OTHER_ROWS, exclude_defaults=True, exclude_none=True)
-    rows = dict(_leaves(file_names(content)))
+    rows = {key: _text(value) for key, value in flat(file_names(content))}
     if (attack := config.attack) is not None:
         strength = "" if attack.strength is None else f", strength {attack.strength:g}"
         target = f", target {attack.target}" if attack.kind == "backdoor" else ""
@@ -31,11 +28,7 @@ def further_settings(config: RunConfig) -> dict[str, str]:
     return rows
 
 
-def _leaves(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
-    for name, value in table.items():
-        if isinstance(value, Mapping):
-            yield from _leaves(value, f"{prefix}{name}.")
-        elif isinstance(value, list):
-            yield f"{prefix}{name}", ", ".join(map(str, value))
-        else:
-            yield f"{prefix}{name}", f"{value:g}" if isinstance(value, float) else str(value)
+def _text(value: object) -> str:
+    if isinstance(value, list):
+        return ", ".join(map(str, value))
+    return f"{value:g}" if isinstance(value, float) else str(value)

@@ -20,8 +20,7 @@ from fedbus.agents.tools.analysis.model_export import (
     write_model,
 )
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.agents.tools.cli.options import ModelRound
-from fedbus.agents.tools.cli.run_config_options import round_choice
+from fedbus.agents.tools.cli.options import ModelRound, round_choice
 from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 
 app = typer.Typer(no_args_is_help=True, help="Export trained models.")

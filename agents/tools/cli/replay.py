@@ -16,9 +16,8 @@ from fedbus.agents.core.strategies.registry import ALLOWED
 from fedbus.agents.tools.analysis.replay import ROLES, replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.agents.tools.analysis.what_if import OtherAggregation
-from fedbus.agents.tools.cli import options as o
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.agents.tools.cli.run_config_options import parse_attack, parse_settings
+from fedbus.agents.tools.cli.options import given_settings, option_of
 from fedbus.agents.tools.cli.run_source import NO_UPDATES, recording_path
 from fedbus.agents.tools.cli.what_if import EACH, print_what_if
 from fedbus.bus.errors import FedbusError
@@ -45,20 +44,18 @@ def replay(
             "recorded run uses is only allowed to be imported. Repeat it to allow that and choose another one.",
         ),
     ] = None,
-    strategy_set: o.StrategySet = None,
+    strategy_set: Annotated[list[str] | None, option_of("strategy_settings")] = None,
     clip_to_median: Annotated[
         float | None,
-        typer.Option(
-            "--clip-to-median",
-            min=0,
+        option_of(
+            "clip_to_median",
             help="Show the models with updates clipped to this multiple of their median norm. 0: not clipped.",
         ),
     ] = None,
     attack: Annotated[
         str | None,
-        typer.Option(
-            "--attack",
-            metavar="KIND,SETTING=VALUE…",
+        option_of(
+            "attack",
             help="Show the models if some users had forged their updates: see fedbus run start. none: if they had not.",
         ),
     ] = None,
@@ -105,8 +102,10 @@ def replay(
             raise typer.BadParameter(
                 "--agent repeats the recorded decisions, so it needs the recorded strategy and users"
             )
-        settings = parse_settings(strategy_set or ())
-        forged: AttackSpec | Literal["none"] | None = "none" if attack == "none" else parse_attack(attack)
+        settings = given_settings({"strategy_set": strategy_set}).get("strategy_settings", {})
+        forged: AttackSpec | Literal["none"] | None = None
+        if attack is not None:
+            forged = "none" if attack == "none" else AttackSpec.model_validate(attack)
         other = OtherAggregation(others[0] if others else None, settings, clip_to_median, forged, tuple(without or ()))
         print_what_if(recording, other, number=number, out=out)
         return

@@ -15,8 +15,6 @@ from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.metric import metric_in
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.data_models import read_run_with_model
-from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
@@ -25,14 +23,20 @@ from fedbus.agents.tools.analysis.model_export import ExportFormat, check_model_
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.agents.tools.analysis.users import measure_users
-from fedbus.agents.tools.cli import options as o
-from fedbus.agents.tools.cli.console import console, errors, print_progress
+from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.report import make_report
-from fedbus.agents.tools.cli.run_config_options import given_settings, round_choice
-from fedbus.agents.tools.cli.run_options import run_of_options, with_options_of
+from fedbus.agents.tools.cli.run_options import (
+    ConfigFile,
+    FromRound,
+    FromRun,
+    RunName,
+    round_to_start_from,
+    run_of_command,
+    successor_of_options,
+)
 from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
-from fedbus.agents.tools.cli.runs import reject_other_options, run_start
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.tools.simulation.devices import FLEETS
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
@@ -42,10 +46,6 @@ from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.recording.files import check_recording_name, check_recording_output
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
-
-OWN_OPTIONS = ("workers", "devices", "together", "recording", "out", "include")
-"""Parameters of the command that do not describe the run."""
-
 
 Workers = Annotated[
     int | None,
@@ -77,10 +77,8 @@ IncludedObjects = Annotated[
 ]
 
 
-@with_options_of(run_start, without=("start_round", "site"))
+@with_settings(without=["sources.sites"])
 def simulate_command(
-    context: typer.Context,
-    users: o.Users = 100,
     workers: Workers = None,
     devices: Devices = None,
     together: Annotated[
@@ -94,6 +92,10 @@ def simulate_command(
     recording: RecordingFile = None,
     out: OutFolder = None,
     include: IncludedObjects = "summary",
+    name: RunName = "",
+    config_file: ConfigFile = None,
+    from_run: FromRun = "",
+    from_round: FromRound = None,
     **options: Any,
 ) -> None:
     """Simulate a run in one process: no broker, no clients, and no files unless you ask for them.
@@ -101,24 +103,13 @@ def simulate_command(
     The model is the same as that of a live run with the same settings. Exit with 0 if the run completed.
     """
     outputs = Outputs.checked(out, recording, include)
-    run = valid_token(options["name"] or new_run_name("simulation"))
-    from_run, from_round, settings = options["from_run"], options["from_round"], options["settings"]
-    if from_round is not None and not from_run:
-        raise typer.BadParameter("--round needs --from RUN; the number of rounds is --rounds")
-    if from_run and settings is not None:
-        raise typer.BadParameter("--from and --config exclude each other: both name the settings")
+    run = valid_token(name or new_run_name("simulation"))
+    choice = round_to_start_from(from_run, from_round, config_file)
     with temporary_folder("simulate") as folder:
-        copies = None
         if from_run:
-            choice = round_choice(from_round)
-            file, copies = asyncio.run(_from_run(context, from_run, choice, folder))
-        elif settings is not None:
-            reject_other_options(context, OWN_OPTIONS)
-            file = read_run_with_model(settings, print_progress)
+            file, copies = asyncio.run(_from_run(options, from_run, choice, folder))
         else:
-            file = run_of_options(context, {**options, "users": users})
-        if file.note:
-            console.print(file.note, soft_wrap=True)
+            file, copies = run_of_command(options, config_file), None
         simulate_and_write(run, file, SimulationOptions(workers, devices, together=together), copies, outputs)
 
 
@@ -168,12 +159,11 @@ def simulate_and_write(
 
 
 async def _from_run(
-    context: typer.Context, run: str, choice: RoundChoice, folder: Path
+    options: dict[str, Any], run: str, choice: RoundChoice, folder: Path
 ) -> tuple[RunFile, CopiedSources]:
     """Return the settings of a run that starts from a model of another one, and copy what it needs."""
     async with opened_run(run, command="simulate") as source:
-        changes = given_settings(context, source.started.config.users)
-        new = await successor_of(source.bus, source.started, choice, changes)
+        new = await successor_of_options(source.bus, source.started, choice, options)
         if new.warning:
             errors.print(new.warning, soft_wrap=True)
         console.print(f"the simulation starts from {new}", soft_wrap=True)

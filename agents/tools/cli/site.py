@@ -13,14 +13,16 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import SiteName
+from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.connection import DEFAULT_STORE, dashboard_url, shared_connection
 from fedbus.agents.runtime.location import SITE_FILE
+from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.agents.tools.cli.aliases import AliasCommand
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
-from fedbus.agents.tools.cli.options import PARTITION, SEED, Examples
+from fedbus.agents.tools.cli.options import option_of
 from fedbus.agents.tools.cli.serve import DashboardPort, given_clients
 from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.system.chromium import check_clients
@@ -58,9 +60,9 @@ def prepare(
     users: Annotated[
         int, typer.Option("--users", min=1, max=100_000, help="Number of users to partition the examples across.")
     ] = 10,
-    examples: Examples = 20,
-    scheme: Annotated[str, typer.Option("--partition", help=PARTITION)] = "in-order",
-    seed: Annotated[int, typer.Option("--seed", min=0, help=SEED)] = 0,
+    examples: Annotated[int, option_of("images_per_user")] = all_settings()["images_per_user"].default,
+    scheme: Annotated[str, option_of("sources.partition")] = RunSources.partition,
+    seed: Annotated[int, option_of("seed", help="Random seed. The same seed gives the same result.")] = 0,
 ) -> None:
     """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
     loaded = load_dataset(dataset)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import typer
 from pydantic import BaseModel, ConfigDict, ValidationError
 
+from fedbus.agents.core.schemas.setting_list import Settings, flat
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.bus.process.files import write_atomically
 
@@ -20,8 +21,6 @@ STATE = "state"
 DATA = "data"
 """Folder below that of a demo, with the data that it has prepared."""
 _COMMAND = "command.json"
-_MAY_CHANGE = {"out", "clients", "threads", "port"}
-"""Options that a continued demo can have other values of."""
 
 
 class DemoFolder(NamedTuple):
@@ -52,16 +51,16 @@ class _Demo(BaseModel):
 
 
 @contextlib.contextmanager
-def demo_folder(out: Path | None, parameters: Mapping[str, Any]) -> Iterator[DemoFolder]:
+def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     """Yield the folder of a demo. Afterwards, delete what is only needed to continue it, unless it was interrupted.
 
     An interrupted block raises ``typer.Exit``.
 
     Args:
         out: the folder that the operator has chosen.
-        parameters: the options of the command by name.
+        settings: the options that decide on the run. A demo continues only with the same ones.
     """
-    options = {name: str(value) for name, value in sorted(parameters.items()) if name not in _MAY_CHANGE}
+    options = {name: str(value) for name, value in flat(settings)}
     demo = _begin(out, options)
     state = demo.out / STATE
     state.mkdir(parents=True, exist_ok=True)

@@ -2,34 +2,19 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
-from collections.abc import Mapping
 from difflib import get_close_matches
-from typing import Any
+from typing import Any, get_origin
 
-from pydantic import BaseModel
-
-from fedbus.agents.core.schemas.run_config import AsynchronousSpec, LabellingSpec, QuorumSpec, RunConfig, TrainingSpec
-from fedbus.agents.runtime.run_control.run_file import NAMES, RunFileError
+from fedbus.agents.core.schemas.setting import parse_setting
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.planned_run import DEVICES
 
-_TABLES: Mapping[str, type[BaseModel]] = {
-    "training": TrainingSpec,
-    "quorum": QuorumSpec,
-    "labelling": LabellingSpec,
-    "asynchronous": AsynchronousSpec,
-}
-_SOURCES = ("artifacts", "data", "held_out", "partition")
 _QUOTED = r""""[^"]*"|'[^']*'"""
 _WORD = re.compile(rf"""(?:\[(?:[^\]"']|{_QUOTED})*\]|{_QUOTED}|\\.|[^\s"'])+""")
 """A word, with its quotes. A list can have spaces."""
-_LISTS = ("training.personal",)
-"""Settings that are lists of texts. A single text is a list with one entry."""
-
-_WITH_FRACTION = ("training.stragglers", "quorum")
-"""Tables for which a number stands for their ``fraction``, as for the options ``--stragglers`` and ``--quorum``."""
 
 
 def changes_of(text: str) -> dict[str, Any]:
@@ -42,20 +27,26 @@ def changes_of(text: str) -> dict[str, Any]:
         raise RunFileError(f"{text!r} cannot be read: a quote is not closed", hint="close the quotes")
     changes = {}
     for word in _WORD.findall(text):
-        name, equals, value = word.partition("=")
-        if not (name and equals):
-            raise RunFileError(f"{word!r} is not NAME=VALUE", hint='write changes as "proximal=0.1 epochs=2"')
-        setting, parsed = full_name(name), _value(value)
-        if setting in _WITH_FRACTION and isinstance(parsed, int | float):
-            setting = f"{setting}.fraction"
-        changes[setting] = [parsed] if setting in _LISTS and isinstance(parsed, str) else parsed
+        try:
+            # The quotes within a list belong to its JSON.
+            name, value = parse_setting(
+                word if word.partition("=")[2].startswith("[") else _without_quotes(word), as_json=True
+            )
+        except ValueError:
+            raise RunFileError(f"{word!r} is not NAME=VALUE", hint='write changes as "proximal=0.1 epochs=2"') from None
+        name = _full_name(name)
+        if f"{name}.fraction" in all_settings() and isinstance(value, int | float):
+            # A number stands for the table's fraction, as for the options --stragglers and --quorum.
+            name = f"{name}.fraction"
+        is_list = name in all_settings() and get_origin(all_settings()[name].value_type) is tuple
+        changes[name] = [value] if is_list and isinstance(value, str) else value
     return changes
 
 
-def full_name(name: str) -> str:
+def _full_name(name: str) -> str:
     """Return the dotted name of a setting, such as ``training.proximal`` for ``proximal``.
 
-    Names with a dot stay as they are.
+    Names with a dot stay as they are. The name of an option works too. If several tables have a name, the first counts.
 
     Raises:
         RunFileError: no setting has this name.
@@ -63,31 +54,17 @@ def full_name(name: str) -> str:
     name = name.replace("-", "_")
     if "." in name:
         return name
-    names = _full_names()
-    if name not in names:
+    names = {DEVICES: DEVICES}
+    settings = [each for each in all_settings().values() if each.option or each.table in ("", "training")]
+    for each in settings:
+        names.setdefault(each.name, each.key)
+    others = {each.option[2:].replace("-", "_"): each.key for each in settings if each.option}
+    others |= {each.field_name: each.path for each in settings}
+    if name not in names and name not in others:
         near = get_close_matches(name, names, n=1)
         suggestion = f"did you mean {near[0]}? " if near else ""
         raise RunFileError(f"a run has no setting {name}", hint=f"{suggestion}there are {', '.join(names)}")
-    return names[name]
-
-
-def _full_names() -> dict[str, str]:
-    """Return the dotted name for each last part. The first table that has a name counts."""
-    names = {name: name for name in (*RunConfig.model_fields, *NAMES[""], DEVICES)}
-    names |= {name: f"sources.{name}" for name in _SOURCES}
-    names["drop_stragglers"] = "training.stragglers.drop"
-    for table, schema in _TABLES.items():
-        for name in (*schema.model_fields, *NAMES.get(table, {})):
-            names.setdefault(name, f"{table}.{name}")
-    return names
-
-
-def _value(text: str) -> Any:
-    """Return a number, a list, true, false or null, or else the text itself."""
-    try:
-        return json.loads(text if text.startswith("[") else _without_quotes(text))
-    except (ValueError, RecursionError):
-        return _without_quotes(text)
+    return names.get(name) or others[name]
 
 
 def _without_quotes(text: str) -> str:

@@ -10,10 +10,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.runtime.run_control.data_models import DataModels, manifest_in
-from fedbus.agents.runtime.run_control.run_file import RunFileError, file_names
-from fedbus.agents.tools.experiments.grid import Settings, flat, label_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.experiments.grid import label_of
 from fedbus.agents.tools.experiments.paired import (
     PairedDifference,
     column_texts,
@@ -22,13 +23,7 @@ from fedbus.agents.tools.experiments.paired import (
     verdict,
 )
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
-from fedbus.agents.tools.experiments.scores import (
-    Measure,
-    RunScores,
-    choose_measure,
-    metric_for,
-    size_of,
-)
+from fedbus.agents.tools.experiments.scores import Measure, RunScores, choose_measure, metric_for, size_of
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
 from fedbus.agents.tools.experiments.sweep_file import seeds_of
 

@@ -8,10 +8,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from fedbus.agents.core.schemas.setting_list import Settings, flat, nested, tables_merged
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names
-
-Settings = Mapping[str, Any]
-"""Settings as in a run file, with tables in tables."""
 
 _VALUE = re.compile(r"true|false|null|[-+]?[0-9.]+(e[-+]?[0-9]+)?|\[.*\]", re.IGNORECASE)
 """Labels that say nothing without the name of their setting."""
@@ -85,18 +83,6 @@ def combinations(dimensions: Sequence[Dimension]) -> Iterator[tuple[Choice, ...]
     return itertools.product(*(dimension.choices for dimension in dimensions))
 
 
-def nested(settings: Settings) -> dict[str, Any]:
-    """Return settings in which dotted names, such as ``training.proximal``, are tables in tables."""
-    result: dict[str, Any] = {}
-    for name, value in settings.items():
-        *tables, last = name.split(".")
-        inner: Any = nested(value) if isinstance(value, Mapping) else value
-        for table in reversed([*tables, last]):
-            inner = {table: inner}
-        result = tables_merged(result, inner)
-    return result
-
-
 def merged(settings: Settings, changes: Settings) -> dict[str, Any]:
     """Return the settings with these changes. Tables are merged, and other values are replaced.
 
@@ -106,27 +92,6 @@ def merged(settings: Settings, changes: Settings) -> dict[str, Any]:
     if "strategy" in settings and changes.get("strategy", settings["strategy"]) != settings["strategy"]:
         result.pop("strategy_settings", None)
     return tables_merged(result, changes)
-
-
-def tables_merged(first: Settings, second: Settings) -> dict[str, Any]:
-    """Return both tables as one. Of two values with the same name, the second one counts."""
-    result = dict(first)
-    for name, value in second.items():
-        before = result.get(name)
-        if isinstance(value, Mapping) and isinstance(before, Mapping):
-            value = tables_merged(before, value)
-        result[name] = value
-    return result
-
-
-def flat(settings: Settings, table: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the dotted name and the value of each setting, the inverse of ``nested``."""
-    for name, value in settings.items():
-        path = f"{table}{name}"
-        if isinstance(value, Mapping):
-            yield from flat(value, f"{path}.")
-        else:
-            yield path, value
 
 
 def label_of(value: object) -> str:

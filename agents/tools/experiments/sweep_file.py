@@ -8,19 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from fedbus.agents.core.schemas.setting_list import Settings, nested, tables_merged
 from fedbus.agents.runtime.run_control.data_models import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
-from fedbus.agents.tools.experiments.grid import (
-    Dimension,
-    Settings,
-    combinations,
-    dimensions_of,
-    in_words,
-    merged,
-    named_choices,
-    nested,
-    tables_merged,
-)
+from fedbus.agents.tools.experiments.grid import Dimension, combinations, dimensions_of, in_words, merged, named_choices
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
 from fedbus.bus.errors import FedbusError
 

@@ -79,7 +79,7 @@ def _setting(text: str) -> tuple[str, float | str]:
         name, value = parse_setting(text)
     except ValueError as error:
         raise FleetError(str(error), hint="write NAME=VALUE, such as slow=0.2") from None
-    if isinstance(value, str) and name != "available":
+    if isinstance(value, str | bool) and name != "available":
         raise FleetError(f"{name} needs a number, not {value!r}", hint=f"write {name}=0.2, for example")
     return name, value
 

@@ -13,12 +13,13 @@ import pytest
 import typer.main
 from typer.testing import CliRunner
 
-from fedbus.agents.runtime.run_control.run_file import RunFileError, read_run_file
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
+from fedbus.agents.runtime.run_control.data_models import read_run_with_model
+from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.settings import settings_classes, variables
 from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.cli.options import ARTIFACTS
-from fedbus.agents.tools.cli.run_config_options import make_config
 from fedbus.bus.recording.files import Recording
+from tests.run_options import config_of_options
 
 ROOT = Path(__file__).parents[3]
 MODULES = """
@@ -140,21 +141,21 @@ def test_the_help_shows_only_the_new_name_of_a_command(group: str, name: str) ->
 @pytest.mark.parametrize(
     ("earlier", "new"),
     [
-        ({"select": "mismatched"}, {"select": "misclassified"}),
-        ({"over_norm": "refuse"}, {"over_norm": "reject"}),
+        ({"train_on": "mismatched"}, {"train_on": "misclassified"}),
+        ({"norm_action": "refuse"}, {"norm_action": "reject"}),
     ],
 )
 def test_earlier_values_of_options_give_the_same_run(earlier: dict[str, str], new: dict[str, str]) -> None:
-    options: dict[str, Any] = {"artifacts": ARTIFACTS, "users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    assert make_config(**options, **earlier) == make_config(**options, **new)
+    options: dict[str, Any] = {"artifacts": ARTIFACTS, "users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    assert config_of_options(**options, **earlier) == config_of_options(**options, **new)
 
 
 def test_run_files_with_earlier_and_new_names_give_the_same_run(tmp_path: Path) -> None:
     earlier, new = tmp_path / "earlier.toml", tmp_path / "new.toml"
     earlier.write_text(RUN_FILE)
     new.write_text(NEW_RUN_FILE)
-    config = read_run_file(earlier).config
-    assert config == read_run_file(new).config
+    config = read_run_with_model(earlier).config
+    assert config == read_run_with_model(new).config
     assert (config.images_per_user, config.over_norm, config.training.select) == (7, "refuse", "mismatched")
 
 
@@ -162,7 +163,7 @@ def test_a_run_file_with_both_names_of_a_setting_is_rejected(tmp_path: Path) -> 
     file = tmp_path / "run.toml"
     file.write_text("images_per_user = 7\nexamples_per_user = 7\n")
     with pytest.raises(RunFileError, match="examples_per_user and images_per_user are the same setting"):
-        read_run_file(file)
+        read_run_with_model(file)
 
 
 def test_http_paths_still_exist(monkeypatch: pytest.MonkeyPatch) -> None:

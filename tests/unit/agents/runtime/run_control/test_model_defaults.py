@@ -13,10 +13,10 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources
-from fedbus.agents.runtime.run_control.settings_form import as_command, fields_for, read_form
-from fedbus.agents.tools.cli.run_config_options import make_config
+from fedbus.agents.runtime.run_control.settings_form import as_command, fields, read_form
+from tests.run_options import config_of_options
 
-OPTIONS: dict[str, Any] = {"users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+OPTIONS: dict[str, Any] = {"users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
 
 
 def artifacts(folder: Path, mode: str, base: dict[str, Any]) -> Path:
@@ -54,7 +54,7 @@ def test_options_files_and_the_form_have_the_same_defaults(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     folder = artifacts(tmp_path, mode, base)
-    assert chosen(make_config(artifacts=folder, **OPTIONS)) == expected
+    assert chosen(config_of_options(artifacts=folder, **OPTIONS)) == expected
     printed = capsys.readouterr().out
     file = run_of({"users": 1, "sources": {"artifacts": folder}}, Path())
     assert chosen(file.config) == expected
@@ -69,17 +69,17 @@ def test_chosen_settings_replace_those_that_suit_the_model(tmp_path: Path) -> No
     folder = artifacts(tmp_path, "head", {"fresh_head": True})
     for settings, expected in (
         ({"epochs": 2}, ("all", 2)),
-        ({"select": "misclassified"}, ("mismatched", 1)),
+        ({"train_on": "misclassified"}, ("mismatched", 1)),
         ({"augmentations": 2}, ("mismatched", 1)),
     ):
-        assert chosen(make_config(artifacts=folder, **OPTIONS, **settings)) == expected
+        assert chosen(config_of_options(artifacts=folder, **OPTIONS, **settings)) == expected
 
 
 def test_the_command_of_a_form_names_only_epochs_that_differ_from_the_default(tmp_path: Path) -> None:
     sources = RunSources(artifacts=artifacts(tmp_path, "head", {"fresh_head": True}))
-    assert {field.name: field.value for field in fields_for(sources)}["training.epochs"] == "3"
+    assert {field.name: field.value for field in fields(sources)}["training.epochs"] == "3"
     assert "--epochs" not in as_command("", {}, sources)
     assert as_command("", {"training.epochs": "1"}, sources).endswith("--epochs 1")
     # A suggested model may still be built.
     unfinished = replace(sources, artifacts=tmp_path / "model")
-    assert {field.name: field.value for field in fields_for(unfinished)}["training.epochs"] == "1"
+    assert {field.name: field.value for field in fields(unfinished)}["training.epochs"] == "1"

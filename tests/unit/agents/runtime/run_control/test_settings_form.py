@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
-from fedbus.agents.runtime.run_control.settings_form import as_command, filled_from, read_form
+from fedbus.agents.runtime.run_control.settings_form import as_command, fields, read_form
 from tests.builders import run_started
 
 BUFFER, PERIOD, EXPONENT = "asynchronous.buffer", "asynchronous.period_s", "asynchronous.staleness_exponent"
@@ -27,7 +27,7 @@ def test_a_buffer_makes_a_run_asynchronous() -> None:
 
 def test_a_run_like_an_asynchronous_one_can_be_synchronous() -> None:
     started = run_started(config_of({PERIOD: "2.5"}))
-    filled = {field.name: field.value for field in filled_from(started)}
+    filled = {field.name: field.value for field in fields(started)}
     assert (filled[BUFFER], filled[PERIOD]) == ("", "2.5")
     again = read_form(filled, started).run
     assert again is not None

@@ -9,15 +9,16 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli.event_lines import attack_text, detailed_line, log_line
-from fedbus.agents.tools.cli.run_config_options import parse_attack
+from fedbus.agents.tools.cli.options import option_of
 from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
+from tests.run_options import config_of_options
 
 
 def test_the_option_takes_a_kind_and_settings() -> None:
-    assert parse_attack("noise,users=0.3") == AttackSpec(kind="noise", users=0.3)
-    assert parse_attack("none") is None
+    assert config_of_options(attack="noise,users=0.3").attack == AttackSpec(kind="noise", users=0.3)
+    assert config_of_options(attack="none").attack is None
     with pytest.raises(typer.BadParameter, match="no setting power"):
-        parse_attack("noise,power=3")
+        option_of("attack").callback("noise,power=3")
 
 
 def test_hostile_users_are_marked() -> None:

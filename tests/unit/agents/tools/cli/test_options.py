@@ -17,18 +17,21 @@ from fedbus import load_recording, simulate
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, Steps
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.run_file import as_toml, demo_strategy, read_run_file
+from fedbus.agents.runtime.run_control.data_models import read_run_with_model
+from fedbus.agents.runtime.run_control.run_file import as_toml
 from fedbus.agents.runtime.run_control.settings_form import read_form
 from fedbus.agents.runtime.settings import variable
+from fedbus.agents.tools.cli.demo import demo_strategy
 from fedbus.agents.tools.cli.main import app, main
-from fedbus.agents.tools.cli.options import ARTIFACTS, DATA
-from fedbus.agents.tools.cli.run_config_options import make_config, parse_settings
+from fedbus.agents.tools.cli.options import given_settings
 from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix, ClientMixError, parse_clients
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from tests.builders import run_started
+from tests.run_options import config_of_options
 
 Fedbus = Callable[..., tuple[int, str, str]]
 
@@ -84,49 +87,50 @@ def test_a_user_of_an_edge_site_can_have_as_many_examples_as_others(fedbus: Fedb
 
 @pytest.mark.parametrize(("quorum", "fraction"), [(1.0, 1.0), (0.5, 0.5), (30, 0.3), (100, 1.0)])
 def test_a_quorum_is_a_share_or_a_count(quorum: float, fraction: float) -> None:
-    config = make_config(artifacts=ARTIFACTS, users=100, images=1, rounds=1, seed=0, quorum=quorum)
+    config = config_of_options(artifacts=ARTIFACTS, users=100, examples=1, rounds=1, seed=0, quorum=quorum)
     assert config.quorum.fraction == pytest.approx(fraction)
 
 
-@pytest.mark.parametrize("wrong", [{"quorum": 1.5}, {"quorum": 101}, {"labeller": "guess"}, {"select": "some"}])
+@pytest.mark.parametrize("wrong", [{"quorum": 1.5}, {"quorum": 101}, {"labeller": "guess"}, {"train_on": "some"}])
 def test_options_that_typer_cannot_check_are_checked(wrong: dict[str, object]) -> None:
-    options: dict[str, object] = {"users": 100, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0, **wrong}
+    options: dict[str, object] = {"users": 100, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0, **wrong}
     with pytest.raises(typer.BadParameter):
-        make_config(artifacts=ARTIFACTS, **options)  # type: ignore[arg-type]
+        config_of_options(artifacts=ARTIFACTS, **options)
 
 
 def test_the_options_of_an_asynchronous_run_are_in_its_config_and_its_run_file(tmp_path: Path) -> None:
-    options = {"artifacts": ARTIFACTS, "users": 9, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    assert make_config(**options).asynchronous is None
-    config = make_config(**options, buffer=5, max_staleness=3)
+    options = {"artifacts": ARTIFACTS, "users": 9, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    assert config_of_options(**options).asynchronous is None
+    config = config_of_options(**options, buffer=5, max_staleness=3)
     assert config.asynchronous == AsynchronousSpec(buffer=5, max_staleness=3)
     file = tmp_path / "run.toml"
     file.write_text(as_toml(run_started(config)))
-    assert read_run_file(file).config.asynchronous == config.asynchronous
+    assert read_run_with_model(file).config.asynchronous == config.asynchronous
     file.write_text("[asynchronous]\nbufer = 5\n")
     with pytest.raises(FedbusError, match=r"no setting asynchronous\.bufer"):
-        read_run_file(file)
+        read_run_with_model(file)
 
 
 def test_a_staleness_without_a_buffer_or_period_is_refused() -> None:
-    options = {"artifacts": ARTIFACTS, "users": 9, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    options = {"artifacts": ARTIFACTS, "users": 9, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
     with pytest.raises(SettingsConflictError, match="when to make a new model"):
-        make_config(**options, max_staleness=3)
+        config_of_options(**options, max_staleness=3)
 
 
 def test_a_strategy_is_told_its_settings_and_the_config_says_all_of_them() -> None:
-    options = {"artifacts": ARTIFACTS, "users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    config = make_config(**options, strategy="fedadam", strategy_set=["server_learning_rate=0.1", "tau=1e-2"])
+    options = {"artifacts": ARTIFACTS, "users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    config = config_of_options(**options, strategy="fedadam", strategy_set=["server_learning_rate=0.1", "tau=1e-2"])
     assert config.strategy_settings == {"server_learning_rate": 0.1, "beta1": 0.9, "beta2": 0.99, "tau": 0.01}
     # A config without settings is, byte for byte, what it was before there were any: so is its digest.
-    assert "strategy_settings" not in make_config(**options, strategy="fedavg").model_dump_json()
-    assert parse_settings(["a=1", "b=0.5", "c=true", "d=x=y"]) == {"a": 1, "b": 0.5, "c": True, "d": "x=y"}
+    assert "strategy_settings" not in config_of_options(**options, strategy="fedavg").model_dump_json()
+    given = given_settings({"strategy_set": ["a=1", "b=0.5", "c=true", "d=x=y"]})
+    assert given["strategy_settings"] == {"a": 1, "b": 0.5, "c": True, "d": "x=y"}
 
 
 @pytest.mark.parametrize("texts", [["tau"], ["=1"], ["tau=1", "tau=2"]])
 def test_a_setting_is_a_name_and_a_value_once(texts: list[str]) -> None:
     with pytest.raises(typer.BadParameter):
-        parse_settings(texts)
+        given_settings({"strategy_set": texts})
 
 
 @pytest.mark.parametrize(
@@ -147,16 +151,16 @@ def test_an_unknown_strategy_or_setting_is_refused_before_anything_is_started(
 
 
 def test_the_learning_rate_comes_from_the_artifacts_unless_it_is_given() -> None:
-    options = {"artifacts": ARTIFACTS, "users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    assert make_config(**options).training.learning_rate == load_manifest(ARTIFACTS).optimizer.learning_rate
-    assert make_config(**options, learning_rate=0.5).training.learning_rate == 0.5
+    options = {"artifacts": ARTIFACTS, "users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    assert config_of_options(**options).training.learning_rate == load_manifest(ARTIFACTS).optimizer.learning_rate
+    assert config_of_options(**options, learning_rate=0.5).training.learning_rate == 0.5
 
 
 @pytest.mark.parametrize(
     ("asked", "found"), [({}, None), ({"clip_to_median": 3.0}, 3.0), ({"clip_to_median": 0}, None)]
 )
 def test_a_run_clips_to_the_median_if_it_is_told_to(asked: dict[str, float], found: float | None) -> None:
-    config = make_config(artifacts=ARTIFACTS, users=3, images=2, rounds=1, seed=0, quorum=1.0, **asked)
+    config = config_of_options(artifacts=ARTIFACTS, users=3, examples=2, rounds=1, seed=0, quorum=1.0, **asked)
     assert config.clip_to_median == found
 
 
@@ -170,36 +174,36 @@ def of_text(tmp_path: Path) -> Path:
 
 
 def test_the_kind_follows_from_the_artifacts_and_the_rest_from_the_kind(of_text: Path) -> None:
-    options = {"artifacts": of_text, "data": of_text, "users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    config = make_config(**options)
+    options = {"artifacts": of_text, "data": of_text, "users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    config = config_of_options(**options)
     assert (config.kind, config.steps, config.labelling.error_rate) == ("text", Steps("all", 10, 0), 0.0)
-    asked = make_config(**options, select="mismatched", batch_size=3, label_noise=0.2)
+    asked = config_of_options(**options, train_on="mismatched", batch_size=3, label_noise=0.2)
     assert (asked.steps, asked.labelling.error_rate) == (Steps("mismatched", 3, 0), 0.2)
     for wrong in ({"labeller": "openai"}, {"augmentations": 2}):
         with pytest.raises(SettingsConflictError):
-            make_config(**options, **wrong)
+            config_of_options(**options, **wrong)
 
 
 def test_a_file_of_settings_says_the_same_as_options(of_text: Path) -> None:
     path = of_text / "run.toml"
     path.write_text("[sources]\nartifacts = '.'\ndata = '.'\n[training]\nbatch_size = 3\n")
-    read = read_run_file(path).config
+    read = read_run_with_model(path).config
     assert (read.kind, read.steps, read.labelling.error_rate) == ("text", Steps("all", 3, 0), 0.0)
     path.write_text(as_toml(run_started(read)))
-    assert read_run_file(path).config == read
+    assert read_run_with_model(path).config == read
 
 
 def test_a_run_has_no_time_limit_unless_it_is_given() -> None:
-    options = {"artifacts": ARTIFACTS, "users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    assert make_config(**options, time_limit=2.5).training.time_limit_s == 2.5
-    assert "time_limit_s" not in make_config(**options).model_dump_json()
+    options = {"artifacts": ARTIFACTS, "users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    assert config_of_options(**options, time_limit=2.5).training.time_limit_s == 2.5
+    assert "time_limit_s" not in config_of_options(**options).model_dump_json()
 
 
 def test_images_can_be_trained_on_in_batches() -> None:
-    options = {"artifacts": ARTIFACTS, "users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    assert make_config(**options, select="all").steps == Steps("all", 10, 0)
+    options = {"artifacts": ARTIFACTS, "users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    assert config_of_options(**options, train_on="all").steps == Steps("all", 10, 0)
     with pytest.raises(SettingsConflictError, match="batch size"):
-        make_config(**options, batch_size=10)
+        config_of_options(**options, batch_size=10)
 
 
 @pytest.mark.parametrize(
@@ -260,24 +264,26 @@ def test_a_run_with_a_model_that_is_shut_down_is_told_the_date_and_the_successor
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("OPENAI_BASE_URL", raising=False)
-    options = {"artifacts": ARTIFACTS, "users": 2, "images": 1, "rounds": 1, "seed": 0, "quorum": 1}
-    make_config(**options, labeller="openai")
-    make_config(**options, label_model="gpt-4o")
+    options = {"artifacts": ARTIFACTS, "users": 2, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1}
+    config_of_options(**options, labeller="openai")
+    config_of_options(**options, label_model="gpt-4o")
     assert capsys.readouterr().err == ""
-    make_config(**options, labeller="openai", label_model="gpt-4o")
+    config_of_options(**options, labeller="openai", label_model="gpt-4o")
     assert "down on 14 January 2027; use gpt-6-luna instead (--label-model)" in capsys.readouterr().err
 
 
 def test_a_settings_file_with_an_older_model_keeps_it(tmp_path: Path) -> None:
-    config = make_config(artifacts=ARTIFACTS, users=2, images=1, rounds=1, seed=0, quorum=1, label_model="gpt-4o")
+    config = config_of_options(
+        artifacts=ARTIFACTS, users=2, examples=1, rounds=1, seed=0, quorum=1, label_model="gpt-4o"
+    )
     path = tmp_path / "run.toml"
     path.write_text(as_toml(run_started(config)))
-    assert read_run_file(path).config == config
+    assert read_run_with_model(path).config == config
 
 
 def test_only_the_demo_of_the_bundled_model_stays_near_its_start(tmp_path: Path) -> None:
-    assert demo_strategy(DATA, ARTIFACTS) == "anchored"
-    assert demo_strategy(DATA, shutil.copytree(ARTIFACTS, tmp_path / "own")) is None
+    assert demo_strategy(DEFAULT_USERS_DATA, ARTIFACTS) == "anchored"
+    assert demo_strategy(DEFAULT_USERS_DATA, shutil.copytree(ARTIFACTS, tmp_path / "own")) is None
 
 
 def test_commands_python_and_the_form_have_the_same_defaults(fedbus: Fedbus, tmp_path: Path) -> None:
@@ -294,12 +300,12 @@ def test_the_folder_of_a_model_that_labels_is_stored_with_its_whole_path(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "here" / "model").mkdir(parents=True)
-    options = {"artifacts": ARTIFACTS, "users": 1, "images": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    given = make_config(**options, labeller="model:here/model").labelling
+    options = {"artifacts": ARTIFACTS, "users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
+    given = config_of_options(**options, labeller="model:here/model").labelling
     (tmp_path / "here" / "run.toml").write_text('[labelling]\nprovider = "model"\nmodel = "model"')
-    read = read_run_file(tmp_path / "here" / "run.toml").config.labelling
+    read = read_run_with_model(tmp_path / "here" / "run.toml").config.labelling
     assert [(spec.provider, spec.model) for spec in (given, read)] == [("model", str(tmp_path / "here" / "model"))] * 2
-    assert make_config(**options, labeller="model:microsoft/resnet-50").labelling.model == "microsoft/resnet-50"
+    assert config_of_options(**options, labeller="model:microsoft/resnet-50").labelling.model == "microsoft/resnet-50"
     for wrong in ("model", "model:", "openai:gpt"):
         with pytest.raises(typer.BadParameter):
-            make_config(**options, labeller=wrong)
+            config_of_options(**options, labeller=wrong)

@@ -11,8 +11,9 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.from_run import fork_of, merge_settings, stored_sources, successor_of
-from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, run_of
+from fedbus.agents.runtime.run_control.data_models import read_run_with_model
+from fedbus.agents.runtime.run_control.from_run import fork_of, stored_sources, successor_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, merge_settings, run_of
 from fedbus.agents.runtime.run_control.run_setup import start_run_again
 from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import replay_run
@@ -98,9 +99,9 @@ def test_a_fork_can_have_other_settings(run: SimulatedBus, tmp_path: Path) -> No
 def test_naming_the_same_strategy_and_examples_again_keeps_their_settings() -> None:
     training = {"select": "all", "batch_size": 3}
     run = original(rounds=1, strategy="fedadam", strategy_settings={"tau": 0.1}, training=training)
-    same = merge_settings(run.started, {"strategy": "fedadam", "training": {"select": "all"}})
+    same = merge_settings(run.started.config, {"strategy": "fedadam", "training": {"select": "all"}})
     assert (same["strategy_settings"]["tau"], same["training"]["batch_size"]) == (0.1, 3)
-    other = merge_settings(run.started, {"strategy": "fedyogi", "training": {"select": "mismatched"}})
+    other = merge_settings(run.started.config, {"strategy": "fedyogi", "training": {"select": "mismatched"}})
     assert "strategy_settings" not in other
     assert "batch_size" not in other["training"]
 
@@ -109,9 +110,9 @@ def test_the_settings_file_of_a_fork_starts_the_same_run_again(run: SimulatedBus
     fork = forked(run, 2, tmp_path)
     file = tmp_path / "run.toml"
     file.write_text(as_toml(fork.started))
-    from fedbus.agents.runtime.run_control.run_file import RunObjects, read_run_file
+    from fedbus.agents.runtime.run_control.run_file import RunObjects
 
-    again = read_run_file(file)
+    again = read_run_with_model(file)
     assert isinstance(again.sources, RunObjects)
     objects = again.sources.model_dump()
     started = complete(start_run_again(fork.bus, "again", again.config, objects, forked_from=again.sources.forked_from))

@@ -1,0 +1,246 @@
+"""List the declared settings of a run, for commands, the dashboard's form, run files and the reference.
+
+Settings are given as tables in tables, as in a run file. A *path* names one by its fields, as events do:
+``training.select``. A *key* names it as run files and Python do: ``training.train_on``.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from types import NoneType, UnionType
+from typing import Annotated, Any, Literal, Union, get_args, get_origin
+
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
+
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.setting import LIMITS, Declaration, Group, parse_settings, setting
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import Frozen
+
+Settings = Mapping[str, Any]
+"""Settings as in a run file, with tables in tables."""
+GROUPS: tuple[Group, ...] = get_args(Group)
+_NO_PATHS = "the dashboard must not open paths on the gateway's machine"
+
+
+class SourcesSpec(Frozen):
+    """The table ``sources`` of a run file. Events do not contain it, but the objects that were made from its files."""
+
+    artifacts: Path | None = setting(
+        None,
+        "Folder of the training artifacts.",
+        default_text="those of the demo, or a small model that is built for the data",
+        why_no_form=_NO_PATHS,
+    )
+    data: Path | None = setting(
+        None, "Dataset folder with the users' examples.", default_text="the bundled sample", why_no_form=_NO_PATHS
+    )
+    held_out: Path | None = setting(
+        None,
+        "Dataset folder for evaluation.",
+        default_text="the folder held_out next to that of the data",
+        why_no_form=_NO_PATHS,
+    )
+    partition: str = setting(
+        "in-order",
+        "How to partition the dataset across users: in-order, iid, dirichlet:ALPHA, by-user or another scheme of "
+        "fedbus data partition --help.",
+        first_screen=3,
+    )
+    sites: tuple[Path, ...] = setting(
+        (), "Add the users of these edge sites.", option="--site", metavar="SITE.json", why_no_form=_NO_PATHS
+    )
+
+
+class _RunWithSources(RunConfig, defer_build=True):
+    """All that a run file can set. Only its fields are read, so pydantic need not build a validator."""
+
+    sources: SourcesSpec = setting(SourcesSpec(), "Files with the data and the model.", group="Data and model")
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class Setting(Declaration):
+    """A setting or a table of settings. Its ``name``, ``group`` and ``label`` are never empty.
+
+    Attributes:
+        option: empty if it has no option.
+        value_type: the type of a value that is not None.
+        default: ``...`` if there is none.
+        is_optional: whether it is in a table that a run need not have, such as ``asynchronous``.
+    """
+
+    path: str
+    key: str
+    value_type: Any
+    default: Any
+    limits: Mapping[str, Any]
+    is_optional: bool
+
+    @property
+    def table(self) -> str:
+        """The path of the table that contains it, which is empty at the top."""
+        return self.path.rpartition(".")[0]
+
+    @property
+    def field_name(self) -> str:
+        """Its name in events."""
+        return self.path.rpartition(".")[2]
+
+    @property
+    def is_table(self) -> bool:
+        """Whether it contains further settings."""
+        return isinstance(self.value_type, type) and issubclass(self.value_type, BaseModel)
+
+    @property
+    def is_repeated(self) -> bool:
+        """Whether its value has several entries, each of which takes one option."""
+        return get_origin(self.value_type) in (tuple, dict)
+
+    @property
+    def choices(self) -> tuple[str, ...]:
+        """Its only values as users write them, if its type lists them."""
+        return tuple(map(self.written, get_args(self.value_type))) if get_origin(self.value_type) is Literal else ()
+
+    @property
+    def fixed_default(self) -> Any:
+        """Its default as users write it, or None if that is empty or depends on other things."""
+        return None if self.default_text or self.default in (..., (), {}) else self.written(self.default)
+
+    @property
+    def shown_default(self) -> str:
+        """Its default for the help and the reference. It is empty for a flag, and if there is none."""
+        return self.default_text or (
+            "" if self.fixed_default is None or self.value_type is bool else str(self.fixed_default)
+        )
+
+    def stored(self, value: Any) -> Any:
+        """Return the value that the field has for a value as users write it."""
+        return self.spellings.get(value, value) if isinstance(value, str | int | float) else value
+
+    def written(self, value: Any) -> Any:
+        """Return a value as users write it, the inverse of ``stored``."""
+        return next((text for text, stored in self.spellings.items() if stored and stored == value), value)
+
+    def parse(self, given: Any) -> Any:
+        """Return the value for what an option or a form gives: one value, or a list if the setting is repeated.
+
+        Raises:
+            ValueError: an entry of a mapping is not ``NAME=VALUE``, or is repeated.
+        """
+        return parse_settings(given, self.option) if get_origin(self.value_type) is dict else self.stored(given)
+
+    def problem_with(self, value: Any) -> str:
+        """Return why the field cannot have this value, or an empty text."""
+        annotation: Any = Annotated[self.value_type | None, Field(**self.limits)]
+        try:
+            TypeAdapter(annotation, config=ConfigDict(allow_inf_nan=False)).validate_python(value)
+        except ValidationError as error:
+            return describe_error(error, part="setting")
+        return ""
+
+
+@functools.cache
+def all_settings() -> Mapping[str, Setting]:
+    """Return all settings and tables by path. Those of a table come before those of the tables in it."""
+    return {each.path: each for each in _settings_of(_RunWithSources, None)}
+
+
+def settings_with_options() -> list[Setting]:
+    """Return the settings that have an option, group by group, and in a group the most important ones first."""
+    found = (each for each in all_settings().values() if each.option)
+    return sorted(found, key=lambda each: (GROUPS.index(each.group), not each.first_screen, each.first_screen))
+
+
+def settings_in(table: str) -> list[Setting]:
+    """Return the settings of the table with this path, without those of the tables in it."""
+    return [each for each in all_settings().values() if each.table == table]
+
+
+def _settings_of(schema: type[BaseModel], table: Setting | None) -> Iterator[Setting]:
+    inner = [_setting_of(schema, name, table) for name in schema.model_fields]
+    yield from inner
+    for each in inner:
+        if each.is_table:
+            yield from _settings_of(each.value_type, each)
+
+
+def _setting_of(schema: type[BaseModel], field_name: str, table: Setting | None) -> Setting:
+    """Complete the declaration of a field. For a plain pydantic field, its description is the help."""
+    info = schema.model_fields[field_name]
+    marks = (mark for mark in info.metadata if isinstance(mark, Declaration))
+    declared = next(marks, Declaration(help=info.description or ""))
+    name, annotation = declared.name or field_name, info.annotation
+    if get_origin(annotation) in (Union, UnionType):
+        (annotation,) = set(get_args(annotation)) - {NoneType}
+    why_no_option = declared.why_no_option
+    if table is not None:
+        why_no_option = why_no_option or (f"it is part of {table.option}" if table.option else table.why_no_option)
+    # A table has an option only if it can be written as one text, as an attack can.
+    is_plain_table = isinstance(annotation, type) and issubclass(annotation, BaseModel) and not declared.metavar
+    option = "" if why_no_option or is_plain_table else declared.option or f"--{name.replace('_', '-')}"
+    completed = {
+        "name": name,
+        "group": declared.group or (table.group if table else GROUPS[0]),
+        "option": option,
+        "label": declared.label or (option[2:] or name).replace("-", " ").replace("_", " ").capitalize(),
+        "why_no_option": why_no_option,
+    }
+    return Setting(
+        **vars(declared) | completed,
+        path=f"{table.path}.{field_name}" if table else field_name,
+        key=f"{table.key}.{name}" if table else name,
+        value_type=annotation,
+        default=... if info.is_required() else info.get_default(call_default_factory=True),
+        limits={
+            limit: bound
+            for mark in info.metadata
+            for limit in LIMITS
+            if (bound := getattr(mark, limit, None)) is not None
+        },
+        is_optional=table is not None and (table.is_optional or table.default is None),
+    )
+
+
+def file_names(content: Settings, table: str = "") -> dict[str, Any]:
+    """Return the content of a ``RunConfig``, or of its table with this path, with the names and values of run files."""
+    known = {each.field_name: each for each in settings_in(table)}
+    return {
+        known[name].name: file_names(value, known[name].path) if known[name].is_table else known[name].written(value)
+        for name, value in content.items()
+    }
+
+
+def nested(settings: Settings) -> dict[str, Any]:
+    """Return settings in which dotted names, such as ``training.proximal``, are tables in tables."""
+    result: dict[str, Any] = {}
+    for name, value in settings.items():
+        *tables, last = name.split(".")
+        inner: Any = nested(value) if isinstance(value, Mapping) else value
+        for table in reversed([*tables, last]):
+            inner = {table: inner}
+        result = tables_merged(result, inner)
+    return result
+
+
+def tables_merged(first: Settings, second: Settings) -> dict[str, Any]:
+    """Return both tables as one. Of two values with the same name, the second one counts."""
+    result = dict(first)
+    for name, value in second.items():
+        before = result.get(name)
+        if isinstance(value, Mapping) and isinstance(before, Mapping):
+            value = tables_merged(before, value)
+        result[name] = value
+    return result
+
+
+def flat(settings: Settings, table: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the dotted name and the value of each setting, the inverse of ``nested``."""
+    for name, value in settings.items():
+        path = f"{table}{name}"
+        if isinstance(value, Mapping):
+            yield from flat(value, f"{path}.")
+        else:
+            yield path, value
