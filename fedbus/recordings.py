@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import UserResults, user_results
+from fedbus.agents.core.views.user_results import user_results
 from fedbus.agents.tools.analysis.replay import Replay, replay_run
 from fedbus.agents.tools.analysis.tables import TableName, as_frame, table_of
 from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
@@ -60,17 +60,13 @@ class Recording:
             PackageMissingError: Neither pandas nor polars is installed.
             TableUnknownError: There is no table with this name.
         """
-        return as_frame(table_of(self.view, name, self._user_results))
-
-    def _user_results(self) -> UserResults:
-        details = self._details
-        return user_results(self._recorded.events, EvaluationDetails.model_validate_json(details) if details else None)
+        return as_frame(table_of(self.view, name, lambda: user_results(self._recorded.events, self._details)))
 
     @property
-    def _details(self) -> bytes | None:
-        """The details object of the newest evaluation."""
+    def _details(self) -> EvaluationDetails | None:
+        """The confusion matrices of the newest evaluation."""
         newest = self.view.newest_evaluation
-        return self._recorded.objects[newest.details.sha256] if newest else None
+        return EvaluationDetails.model_validate_json(self._recorded.objects[newest.details.sha256]) if newest else None
 
     def replay(self) -> Replay:
         """Replay this recording, as ``fedbus.replay`` does."""

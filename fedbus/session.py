@@ -15,6 +15,7 @@ from fedbus.agents.runtime.connection import BrokerDiscovery, dashboard_url
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
+from fedbus.agents.tools.analysis.report import read_details
 from fedbus.agents.tools.analysis.tables import TableName, as_frame, table_of
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import parse_clients
@@ -220,8 +221,7 @@ class Run:
 
     async def report(self) -> Report:
         """Return a report on the run so far."""
-        newest = self.view.newest_evaluation
-        details = await self._bus.objects.get(newest.details) if newest else None
+        details = await read_details(self._bus, self.view)
         return report_of(self.view, details, await events_so_far(self._bus, self.name))
 
     def table(self, name: TableName) -> Any:

@@ -15,7 +15,8 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.location import site_ref
 from fedbus.agents.runtime.process import own_id
 from fedbus.agents.tools.cli import stall_diagnosis as module
-from fedbus.agents.tools.cli.stall_diagnosis import AGENTS, QUIET_S, StallDiagnosis, stall_diagnosis
+from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S, StallDiagnosis, stall_diagnosis
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored, new_event

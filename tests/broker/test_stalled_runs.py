@@ -11,6 +11,7 @@ import pytest_asyncio
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinished
 from fedbus.agents.tools.cli.local_instance import AGENTS
 from fedbus.agents.tools.cli.stalled_runs import report_stalled_runs
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background

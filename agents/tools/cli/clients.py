@@ -18,31 +18,30 @@ from urllib.parse import urlsplit
 import httpx
 import typer
 import websockets
-from rich.table import Table
 
 from fedbus.agents.client.address import Address, GatewayUnreachableError, certificate_problem, why_unreachable
 from fedbus.agents.client.handshake import GatewayRefusedError, check_reachable
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.client_protocol.messages import ProtocolError
+from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.connection import (
     DEFAULT_GATEWAY_URL,
     DEFAULT_STORE,
     InstanceInfo,
     read_connection,
     shared_connection,
-    use_running_fedbus,
 )
 from fedbus.agents.runtime.engines import choose
 from fedbus.agents.runtime.machine import uses_proxy
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.settings import variable
+from fedbus.agents.tools.analysis.text_tables import NONE, plain_table
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
 from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix
 from fedbus.agents.tools.system.local_system import client_commands
 from fedbus.agents.tools.system.processes import supervisor
-from fedbus.bus.client import Bus
 from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.logs import ThrottledLog, configure
 from fedbus.bus.schemas.tokens import COMMAND_NOTE, new_token
@@ -123,44 +122,27 @@ def client(
         asyncio.run(until_interrupted(_train(mix, gateway, token, threads, engine, logs, store)))
 
 
-def list_clients(
+@asynchronous
+async def list_clients(
     gateway: Gateway = "",
     token: AdminToken = "",
     as_json: Annotated[bool, typer.Option("--json", help="Print each client as one line of JSON.")] = False,
 ) -> None:
     """List the clients that are connected to the gateway."""
-    use_running_fedbus()
-    clients = asyncio.run(connected_clients(find_gateway(gateway, token), token))
-    if as_json:
-        for connected in clients:
-            typer.echo(json.dumps(connected))
-        return
-    table = Table(box=None, pad_edge=False, header_style="dim")
-    for name in ("client", "engine", "GFLOP/s"):
-        table.add_column(name, overflow="fold", justify="right" if name == "GFLOP/s" else "left")
-    # The heading needs two lines at this width.
-    table.add_column("current tasks", max_width=len("current"), justify="right")
-    table.add_column("since", overflow="fold")
-    for connected in sorted(clients, key=lambda connected: str(connected["client"])):
-        since = f"{datetime.fromisoformat(str(connected['since'])).astimezone():%H:%M:%S}"
-        speed = "–" if connected["speed"] is None else f"{connected['speed']:.3g}"
-        table.add_row(str(connected["client"]), str(connected["engine"]), speed, str(connected["leases"]), since)
-    console.print(table if clients else "no clients; start one with: fedbus client --native 1")
-
-
-async def connected_clients(gateway: InstanceInfo, token: str) -> list[ConnectedClient]:
-    """Return the clients that are connected to the gateway.
-
-    Args:
-        token: a token with the role admin. If it is empty, a temporary one is created on the bus.
-
-    Raises:
-        GatewayRefusedError: the gateway refuses the token.
-        GatewayUnreachableError: the gateway does not answer.
-        FedbusError: no temporary token can be created, for example because the broker does not answer.
-    """
     async with administrators_token(token) as admin_token:
-        return await ask_for_clients(gateway, admin_token, is_fresh=not token)
+        clients = await ask_for_clients(find_gateway(gateway, token), admin_token, is_fresh=not token)
+    if as_json:
+        for each in clients:
+            typer.echo(json.dumps(each))
+        return
+    table = plain_table(("client", "engine", "GFLOP/s", "current tasks", "since"), sides="<<>><")
+    # The heading needs two lines at this width.
+    table.columns[3].max_width = len("current")
+    for each in sorted(clients, key=lambda each: str(each["client"])):
+        since = f"{datetime.fromisoformat(str(each['since'])).astimezone():%H:%M:%S}"
+        speed = NONE if each["speed"] is None else f"{each['speed']:.3g}"
+        table.add_row(str(each["client"]), str(each["engine"]), speed, str(each["leases"]), since)
+    console.print(table if clients else "no clients; start one with: fedbus client --native 1")
 
 
 async def ask_for_clients(gateway: InstanceInfo, token: str, *, is_fresh: bool) -> list[ConnectedClient]:
@@ -204,7 +186,7 @@ async def administrators_token(admin_token: str, *, lasts_s: float = 60.0) -> As
         return
     until = datetime.now(UTC) + timedelta(seconds=lasts_s)
     token, record = new_token("admin", note=COMMAND_NOTE, expires=until)
-    async with Bus.connect(name="cli", wait_s=CONNECT_S) as bus:
+    async with connected("cli", writes=True) as bus:
         await bus.tokens.put(record)
         try:
             yield token
@@ -216,10 +198,13 @@ def find_gateway(gateway: str, token: str, store: Path = DEFAULT_STORE) -> Insta
     """Return the gateway's address and token.
 
     An empty ``gateway`` is read from the connection file in ``store``. An empty ``token`` is read from it too,
-    if the file is about the same gateway.
+    if the file is about the same gateway. ``FEDBUS_GATEWAY_PORT`` replaces the port of the default address.
     """
     known = read_connection(store)
     url = gateway or (known.gateway_url if known else "") or DEFAULT_GATEWAY_URL
+    port = os.environ.get(variable(GatewaySettings, "port"), "")
+    if not gateway and url == DEFAULT_GATEWAY_URL and port.isdecimal() and 0 < int(port) <= 65_535:
+        url = f"{url.rpartition(':')[0]}:{int(port)}"
     # Never send this folder's token to another gateway.
     stored_token = known.join_token if known and known.gateway_url == url.rstrip("/") else ""
     return InstanceInfo(nats_url="nats://unused", gateway_url=url.rstrip("/"), join_token=token or stored_token)
@@ -296,7 +281,7 @@ async def _until_moved(target: InstanceInfo, find: Callable[[], InstanceInfo]) -
     This is the case if ``find`` returns another address or token, and clients cannot join with the old ones. Before
     that, the clients reconnect by themselves.
     """
-    connected, url = True, target.gateway_url
+    is_connected, url = True, target.gateway_url
     async with _http(address_of(target), CHECK_S) as http:
         while True:
             await asyncio.sleep(CHECK_S)
@@ -307,12 +292,12 @@ async def _until_moved(target: InstanceInfo, find: Callable[[], InstanceInfo]) -
                 if (answer := await http.get(f"{url}/healthz")).is_error:
                     raise httpx.HTTPError(f"HTTP {answer.status_code}")
             except httpx.HTTPError as error:
-                if connected:
+                if is_connected:
                     errors.print(
                         f"lost the gateway at {url}: {why_unreachable(error)}; the clients keep trying", soft_wrap=True
                     )
-                connected = False
+                is_connected = False
             else:
-                if not connected:
+                if not is_connected:
                     console.print(f"connected to {url} again", soft_wrap=True)
-                connected = True
+                is_connected = True

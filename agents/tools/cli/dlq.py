@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Annotated
 
 import typer
-from rich.table import Table
 
-from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.settled_rounds import why_settled
+from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -21,6 +19,7 @@ SHOWN_BYTES = 4_000
 """Bytes of an event that ``dlq show`` prints at most, so that a large event does not fill the terminal."""
 FIRST_SHOWN, NEWEST_SHOWN = 20, 80
 """Numbers of the oldest and newest dead letters that ``dlq list`` shows without ``--all``."""
+_SEQUENCE = typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")
 app = typer.Typer(no_args_is_help=True, help="Inspect and retry dead letters: events that an agent could not process.")
 
 
@@ -31,7 +30,8 @@ class DeadLetterUnknownError(FedbusError):
 
 
 @app.command("list")
-def dlq_list(
+@asynchronous
+async def dlq_list(
     all_: Annotated[
         bool,
         typer.Option(
@@ -40,47 +40,37 @@ def dlq_list(
     ] = False,
 ) -> None:
     """List dead letters with the reasons why processing failed."""
-    use_running_fedbus()
-    table = Table(box=None, pad_edge=False, header_style="dim")
-    for name in ("sequence", "when", "agent", "event and reason"):
-        table.add_column(name, overflow="fold")
-    letters, count = asyncio.run(_listed(all_=all_))
+    async with connected("dlq") as bus:
+        if all_:
+            count = len(letters := await bus.dead_letters())
+        else:
+            letters, count = await bus.list_dead_letters(FIRST_SHOWN, NEWEST_SHOWN)
+    table = plain_table(("sequence", "when", "agent", "event and reason"))
     for letter in letters:
-        table.add_row(
-            str(letter.sequence),
-            f"{letter.time.astimezone():%m-%d %H:%M:%S}",
-            letter.consumer,
-            f"{letter.subject}: {letter.reason}{_retried(letter)}{_dropped(letter)}",
-        )
+        retried = f" (retried at {letter.retry_at.astimezone():%H:%M:%S})" if letter.retry_at else ""
+        dropped = f" ({letter.unkept} similar ones before it were not kept)" if letter.unkept else ""
+        about = f"{letter.subject}: {letter.reason}{retried}{dropped}"
+        table.add_row(str(letter.sequence), f"{letter.time.astimezone():%m-%d %H:%M:%S}", letter.consumer, about)
     console.print(table if letters else "no dead letters")
     if count > len(letters):
         console.print(f"{count - len(letters)} more between the oldest and the newest (--all shows them)")
 
 
-def _retried(letter: DeadLetter) -> str:
-    return f" (retried at {letter.retry_at.astimezone():%H:%M:%S})" if letter.retry_at else ""
-
-
-def _dropped(letter: DeadLetter) -> str:
-    return f" ({letter.unkept} similar ones before it were not kept)" if letter.unkept else ""
-
-
 @app.command("show")
-def dlq_show(
-    sequence: Annotated[int, typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")],
-) -> None:
+@asynchronous
+async def dlq_show(sequence: Annotated[int, _SEQUENCE]) -> None:
     """Show a dead letter with its data."""
-    use_running_fedbus()
-    for letter in _with_sequence(asyncio.run(_dead_letters()), sequence):
+    async with connected("dlq") as bus:
+        letters = await bus.dead_letters()
+    for letter in _with_sequence(letters, sequence):
         console.print(f"{letter.subject}: {letter.reason}", soft_wrap=True)
         console.print(letter.body[:SHOWN_BYTES].decode(errors="replace"), soft_wrap=True)
 
 
 @app.command("retry")
-def dlq_retry(
-    sequence: Annotated[
-        int | None, typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")
-    ] = None,
+@asynchronous
+async def dlq_retry(
+    sequence: Annotated[int | None, _SEQUENCE] = None,
     all_: Annotated[bool, typer.Option("--all", help="Retry all dead letters that are valid events.")] = False,
 ) -> None:
     """Send a dead letter to its agent again. It leaves the list once the agent has processed it.
@@ -90,12 +80,7 @@ def dlq_retry(
     """
     if (sequence is None) != all_:
         raise typer.BadParameter("give a sequence or --all")
-    use_running_fedbus()
-    asyncio.run(_retry(sequence))
-
-
-async def _retry(sequence: int | None) -> None:
-    async with Bus.connect(name="dlq", wait_s=CONNECT_S) as bus:
+    async with connected("dlq", writes=True) as bus:
         letters = await bus.dead_letters()
         if sequence is not None:
             for letter in _with_sequence(letters, sequence):
@@ -117,10 +102,9 @@ async def _retry(sequence: int | None) -> None:
 
 
 @app.command("remove")
-def dlq_remove(
-    sequence: Annotated[
-        int | None, typer.Argument(min=1, help="Stream sequence of the event, as fedbus dlq list shows it.")
-    ] = None,
+@asynchronous
+async def dlq_remove(
+    sequence: Annotated[int | None, _SEQUENCE] = None,
     reason: Annotated[str, typer.Option("--reason", help="Reason why the event need not be processed.")] = "",
     malformed: Annotated[
         bool,
@@ -130,22 +114,18 @@ def dlq_remove(
     """Remove a dead letter from the list without processing its event, such as an invalid message."""
     if (sequence is None) != malformed:
         raise typer.BadParameter("give a sequence or --malformed")
-    use_running_fedbus()
-    asyncio.run(_remove(sequence, reason or "removed by an operator"))
-
-
-async def _remove(sequence: int | None, reason: str) -> None:
-    async with Bus.connect(name="dlq", wait_s=CONNECT_S) as bus:
+    reason = reason or "removed by an operator"
+    async with connected("dlq", writes=True) as bus:
         letters = await bus.dead_letters()
         if sequence is not None:
             for letter in _with_sequence(letters, sequence):
                 await bus.settle(letter, reason)
                 console.print(f"{sequence} removed: {letter.subject}", soft_wrap=True)
             return
-        malformed = [letter for letter in letters if not letter.consumer]
-        for letter in malformed:
+        unreadable = [letter for letter in letters if not letter.consumer]
+        for letter in unreadable:
             await bus.settle(letter, reason)
-        console.print(f"{len(malformed)} removed, {len(letters) - len(malformed)} other dead letters stay")
+        console.print(f"{len(unreadable)} removed, {len(letters) - len(unreadable)} other dead letters stay")
 
 
 async def _removed(bus: Bus, letter: DeadLetter) -> bool:
@@ -175,17 +155,3 @@ def _with_sequence(letters: list[DeadLetter], sequence: int) -> list[DeadLetter]
     if matching := [letter for letter in letters if letter.sequence == sequence]:
         return matching
     raise DeadLetterUnknownError(f"there is no dead letter {sequence}", hint="fedbus dlq list shows all")
-
-
-async def _listed(*, all_: bool) -> tuple[list[DeadLetter], int]:
-    """Return the dead letters to show, and the number of all dead letters."""
-    if all_:
-        letters = await _dead_letters()
-        return letters, len(letters)
-    async with Bus.connect(name="dlq", wait_s=CONNECT_S, create_streams=False) as bus:
-        return await bus.list_dead_letters(FIRST_SHOWN, NEWEST_SHOWN)
-
-
-async def _dead_letters() -> list[DeadLetter]:
-    async with Bus.connect(name="dlq", wait_s=CONNECT_S, create_streams=False) as bus:
-        return await bus.dead_letters()

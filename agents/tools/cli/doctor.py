@@ -7,7 +7,6 @@ import importlib
 import os
 import re
 import shutil
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -24,7 +23,7 @@ from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.connection import open_connection
-from fedbus.bus.broker.server import find_nats_server
+from fedbus.bus.broker.server import check_port_free, find_nats_server
 from fedbus.bus.broker.server_version import UPGRADE, check_server_version
 from fedbus.bus.errors import FedbusError, ServerTooOldError
 from fedbus.bus.process.installation import install_command
@@ -171,13 +170,9 @@ def _version_of(program: str) -> str:
 
 
 def _port(name: str, port: int) -> Finding:
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            option = "--port" if name == "dashboard" else "--nats-port"
-            return Finding(
-                f"port {port} ({name})", False, "in use", f"choose another port: fedbus up {option} N", needed=False
-            )
+    try:
+        check_port_free("127.0.0.1", port, hint="")
+    except FedbusError:
+        advice = f"choose another port: fedbus up {'--port' if name == 'dashboard' else '--nats-port'} N"
+        return Finding(f"port {port} ({name})", False, "in use", advice, needed=False)
     return Finding(f"port {port} ({name})", True, "free")

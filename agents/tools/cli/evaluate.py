@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
-from rich.table import Table
+from rich.table import Column, Table
 
 from fedbus.agents.core.views.metric import ACCURACY, error_text, metric_in
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.analysis.compare import Comparison
-from fedbus.agents.tools.analysis.report.table import percent
 from fedbus.agents.tools.cli.console import console
+
+if TYPE_CHECKING:
+    from fedbus.agents.tools.analysis.compare import Comparison
 
 MAX_CLASS_ROWS = 40
 """Maximum number of classes in the table. If there are more, the table shows those with the largest
@@ -68,9 +69,7 @@ def comparison_table(result: Comparison) -> Table:
 
     For models that estimate a quantity, return a table with R², mean absolute error and loss.
     """
-    table = Table()
-    for heading in ("", "A", "B", "change"):
-        table.add_column(heading, justify="left" if not heading else "right")
+    table = Table("", *(Column(heading, justify="right") for heading in ("A", "B", "change")))
     a, b = result.a.score, result.b.score
     metric = metric_in(a)
     table.add_row(metric.name, metric.text(a.value), metric.text(b.value), metric.change(b.value - a.value))
@@ -91,7 +90,7 @@ def comparison_table(result: Comparison) -> Table:
     if len(rows) > MAX_CLASS_ROWS:
         rows = rows[: MAX_CLASS_ROWS // 2] + rows[-MAX_CLASS_ROWS // 2 :]
     for name, x, y in rows:
-        table.add_row(name, percent(x), percent(y), ACCURACY.change(y - x))
+        table.add_row(name, ACCURACY.text(x), ACCURACY.text(y), ACCURACY.change(y - x))
     table.caption = (
         f"{result.images} images: {result.both_right} both right, {result.both_wrong} both wrong, "
         f"{result.same_prediction} same predictions"

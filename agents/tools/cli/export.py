@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.long_running import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, exporter, settled
@@ -45,7 +46,7 @@ def export(
         return
     configure("export", level=logging.WARNING)
     target = exporter(to, valid_token(run), out)
-    view = asyncio.run(until_interrupted(_export(use_running_fedbus(), run, target)))
+    view = asyncio.run(until_interrupted(_export(run, target)))
     if view is None:
         console.print(f"{run}: export stopped. Run the command again to complete it")
         raise typer.Exit(INTERRUPTED)
@@ -53,8 +54,8 @@ def export(
     console.print(f"{run}: {view.status}, {rounds} exported; see {target.hint}", soft_wrap=True)
 
 
-async def _export(load_settings: Callable[[], BusSettings], run: str, target: Exporter) -> RunView:
-    async with Bus.connect(load_settings, name="export", wait_s=CONNECT_S, create_streams=False) as bus:
+async def _export(run: str, target: Exporter) -> RunView:
+    async with connected("export") as bus:
         return await export_run(bus, run, target)
 
 

@@ -28,7 +28,7 @@ from fedbus.agents.runtime.connection import (
     read_connection,
     shared_connection,
 )
-from fedbus.agents.tools.system import AGENTS as AGENTS
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import OPERATOR

@@ -8,12 +8,11 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
+from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.verify import Verification, verify_recording, verify_run
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.run_source import NO_UPDATES, RunOrRecording, recording_path
-from fedbus.bus.client import Bus
 from fedbus.bus.objects.store import FRESH_S
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import GC
@@ -44,13 +43,13 @@ async def _verify(run: str) -> tuple[str, Verification]:
     if (path := recording_path(run)) is not None:
         recording = load_recording(path)
         return recording.run, await verify_recording(recording)
-    use_running_fedbus()
-    async with Bus.connect(name="verify", wait_s=CONNECT_S, create_streams=False) as bus:
+    async with connected("verify") as bus:
         await find_run(bus, run)
         return run, await verify_run(bus, run)
 
 
-def gc(
+@asynchronous
+async def gc(
     # An object that is put again within FRESH_S seconds keeps its old age. With this minimum, at least FRESH_S seconds
     # remain to publish the event that refers to the object.
     older_than: Annotated[
@@ -59,12 +58,7 @@ def gc(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only print what would be deleted.")] = False,
 ) -> None:
     """Delete old objects that no event refers to, and the remains of interrupted uploads."""
-    use_running_fedbus(role=GC)
-    asyncio.run(_gc(older_than, dry_run))
-
-
-async def _gc(older_than: float, dry_run: bool) -> None:
-    async with Bus.connect(name="gc", wait_s=CONNECT_S, create_streams=not dry_run) as bus:
+    async with connected("gc", writes=not dry_run, role=GC) as bus:
         writes = await bus.objects.collect_orphans(older_than, dry_run=dry_run)
         objects = size = 0
         async with contextlib.aclosing(bus.delete_expired_objects(older_than, dry_run=dry_run)) as refs:

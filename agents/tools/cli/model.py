@@ -10,7 +10,7 @@ import typer
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
-from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
+from fedbus.agents.runtime.run_control.run_lookup import BEST
 from fedbus.agents.tools.analysis.model_export import (
     ExportFormat,
     check_folder,
@@ -19,6 +19,7 @@ from fedbus.agents.tools.analysis.model_export import (
     possible_formats,
     write_model,
 )
+from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import ModelRound, round_choice
 from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
@@ -26,13 +27,9 @@ from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 app = typer.Typer(no_args_is_help=True, help="Export trained models.")
 
 
-@app.callback()
-def _model() -> None:
-    """Export trained models."""
-
-
 @app.command()
-def export(
+@asynchronous
+async def export(
     run: RunOrRecording,
     out: Annotated[Path, typer.Option("--out", "-o", help="Folder for the exported files.")],
     number: ModelRound = None,
@@ -57,13 +54,7 @@ def export(
     choice = round_choice(number)
     check_folder(out)
     before = set(out.glob("*"))
-    for path in asyncio.run(_export(run, choice, out, forms, (base or DEFAULT_ARTIFACTS,))):
-        console.print(f"{path}{' (replaced)' if path in before else ''}", soft_wrap=True)
-
-
-async def _export(
-    run: str, choice: RoundChoice, out: Path, forms: list[ExportFormat] | None, bases: tuple[Path, ...]
-) -> list[Path]:
+    bases = (base or DEFAULT_ARTIFACTS,)
     async with (
         opened_run(run, command="model") as source,
         fetched_model(source.bus, source.started, choice, artifacts=(*bases, *all_pretrained())) as model,
@@ -77,4 +68,6 @@ async def _export(
         chosen, left_out = (forms, "") if forms else await asyncio.to_thread(possible_formats, model)
         if left_out:
             errors.print(left_out, soft_wrap=True)
-        return await asyncio.to_thread(write_model, model, out, chosen, bases=bases)
+        paths = await asyncio.to_thread(write_model, model, out, chosen, bases=bases)
+    for path in paths:
+        console.print(f"{path}{' (replaced)' if path in before else ''}", soft_wrap=True)

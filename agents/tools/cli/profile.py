@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Annotated
 
@@ -16,14 +14,11 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.profile import Profile, newest_complete, profile_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.run_source import RunOrRecording, recording_path
-from fedbus.bus.client import Bus
+from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.recording.files import load_recording
-from fedbus.bus.schemas.envelope import Stored
 
 MIN_BAR = 1 / 200
 """Smallest length of a bar, as a fraction of the column, so that short steps are visible too."""
@@ -35,7 +30,8 @@ class RoundUnknownError(FedbusError):
     code = "round_unknown"
 
 
-def profile(
+@asynchronous
+async def profile(
     run: RunOrRecording,
     number: Annotated[
         int | None,
@@ -46,11 +42,8 @@ def profile(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object, with times in seconds.")] = False,
 ) -> None:
     """Show how long each step of a round took, and the CPU time of each agent."""
-    if (path := recording_path(run)) is not None:
-        events: Sequence[Stored] = load_recording(path).events
-    else:
-        use_running_fedbus()
-        events = asyncio.run(_events(run))
+    async with opened_run(run, command="profile") as source:
+        events = await events_so_far(source.bus, source.started.run)
     view = RunView.of(events)
     chosen = number or newest_complete(view) or max(view.rounds, default=None)
     if chosen is None:
@@ -84,12 +77,6 @@ def why_no_model(view: RoundView) -> str | None:
     if view.phase == "asked":
         return "not planned yet"
     return f"no model yet, {view.counted} of {view.users} updates so far"
-
-
-async def _events(run: str) -> Sequence[Stored]:
-    async with Bus.connect(name="profile", wait_s=CONNECT_S, create_streams=False) as bus:
-        await find_run(bus, run)
-        return await events_so_far(bus, run)
 
 
 def _waterfall(profiled: Profile) -> Table:

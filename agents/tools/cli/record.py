@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 from typing import Annotated, get_args
 
 import typer
 
-from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
+from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
+from fedbus.agents.tools.cli.bus_commands import RunArgument, asynchronous, connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
-from fedbus.agents.tools.cli.watch import RunArgument
-from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import check_recording_name
 
 KINDS: tuple[RecordedObjects, ...] = get_args(RecordedObjects)
 
 
-def record(
+@asynchronous
+async def record(
     run: RunArgument,
     out: Annotated[
         Path, typer.Option("-o", "--out", help="Recording to write: NAME.jsonl, or NAME.jsonl.gz for a compressed one.")
@@ -39,13 +37,8 @@ def record(
     if chosen is None:
         raise typer.BadParameter(f"--include is {', '.join(KINDS[:-1])} or {KINDS[-1]}")
     check_recording_name(out)
-    use_running_fedbus()
-    asyncio.run(_record(run, out, chosen))
-
-
-async def _record(run: str, out: Path, include: RecordedObjects) -> None:
-    async with Bus.connect(name="record", wait_s=CONNECT_S, create_streams=False) as bus:
+    async with connected("record") as bus:
         await find_run(bus, run)
         with progress_bar("recording") as progress:
-            counts = await record_run(bus, run, out, include=include, progress=progress)
+            counts = await record_run(bus, run, out, include=chosen, progress=progress)
     console.print(f"{out}: {counts.events} events, {counts.objects} objects, {out.stat().st_size / 1e6:.1f} MB")

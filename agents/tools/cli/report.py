@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,7 +9,6 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, user_results
@@ -18,6 +16,7 @@ from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
     build_report,
     majority_baseline,
+    read_details,
     recorded_to_view,
     results_in_words,
     sides_in_a_line,
@@ -26,13 +25,15 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
     write_report,
 )
+from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.interface import EventBus
 
 
-def report(
+@asynchronous
+async def report(
     run: RunOrRecording,
     out: Annotated[Path | None, typer.Option("-o", "--out", help="Folder for the report. Default: runs/RUN.")] = None,
     compare: Annotated[
@@ -45,13 +46,9 @@ def report(
     ] = None,
 ) -> None:
     """Write report.json and report.html of a run, which may still be running."""
-    asyncio.run(_report(run, out, compare or ()))
-
-
-async def _report(run: str, out: Path | None, others: Sequence[str]) -> None:
     async with contextlib.AsyncExitStack() as stack:
         first, *compared = [
-            await stack.enter_async_context(opened_run(name, command="report")) for name in (run, *others)
+            await stack.enter_async_context(opened_run(name, command="report")) for name in (run, *(compare or ()))
         ]
         name = first.started.run
         await make_report(first.bus, name, out or Path("runs") / name, others=compared)
@@ -78,8 +75,7 @@ async def make_report(
     """
     events = await events_so_far(bus, run)
     view = RunView.of(events)
-    newest = view.newest_evaluation
-    details = EvaluationDetails.model_validate_json(await bus.objects.get(newest.details)) if newest else None
+    details = await read_details(bus, view)
     counts = {"browser": clients.browser, "native": clients.native} if clients else None
     reason, is_measured = "", users is not None
     if users is None:

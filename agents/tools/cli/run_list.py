@@ -23,16 +23,15 @@ from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.metric import error_text, list_heading, metric_in, metric_of
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
-from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
+from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.cli.bus_commands import RunArgument, asynchronous, connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.further_settings import further_settings
-from fedbus.bus.client import Bus
 from fedbus.bus.errors import NoStreamsError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 
-RunArgument = Annotated[str, typer.Argument(help="Name of the run.")]
 BEST_WIDTH = 79
 """Columns that a terminal needs to show the best round and the time of day. In a narrower one, names of runs would be
 wrapped."""
@@ -69,19 +68,16 @@ def run_list(
     open_only: Annotated[bool, typer.Option("--open", help="List only unfinished runs.")] = False,
 ) -> None:
     """List the runs of this bus, oldest first."""
-    use_running_fedbus()
     try:
         summaries = [summary for summary in asyncio.run(_summaries("*")) if not (open_only and summary.finished)]
     except NoStreamsError:
         summaries = []
-    table = Table(box=None, padding=(0, 1, 0, 0), pad_edge=False, header_style="dim")
     heading = list_heading(summary.started.config.kind for summary in summaries)
     columns = ["run", "started", "status", "rounds", heading]
     is_wide = console.width >= BEST_WIDTH
     if is_wide and any(summary.models and summary.best for summary in summaries):
         columns.append("best")
-    for name in columns:
-        table.add_column(name, overflow="fold", justify="right" if name in ("rounds", heading) else "left")
+    table = plain_table(columns, sides="<<<>><", padding=(0, 1, 0, 0))
     for summary in summaries:
         rounds = f"{summary.models}/{summary.started.config.rounds}"
         best = best_model(summary.best) if summary.models else ""
@@ -98,7 +94,6 @@ def run_show(
     as_json: Annotated[bool, typer.Option("--json", help="Print the event run.started as JSON.")] = False,
 ) -> None:
     """Show a run's settings and its progress."""
-    use_running_fedbus()
     (summary,) = asyncio.run(_summaries(run))
     if toml:
         # Import it here, because it takes long and the other commands do not need it.
@@ -148,26 +143,22 @@ def _closing(config: RunConfig) -> dict[str, str]:
     return {"new model": f"after {' or '.join(conditions)}"}
 
 
-def run_cancel(
+@asynchronous
+async def run_cancel(
     run: RunArgument,
     reason: Annotated[str, typer.Option("--reason", help="Reason, shown with the cancelled run.")] = "",
 ) -> None:
     """Cancel a run. Agents and clients stop working on it. Its events and models are kept."""
-    use_running_fedbus()
-    ended = asyncio.run(_cancel(run, reason))
+    # Import it here, because it takes long and the other commands do not need it.
+    from fedbus.agents.runtime.run_control.run_commands import cancel_run
+
+    async with connected("cli", writes=True) as bus:
+        ended = await cancel_run(bus, run, reason)
     if ended.status == "cancelled":
         console.print(f"{run} is cancelled")
     else:
         console.print(f"{run} has already ended: {ended.status}")
         raise typer.Exit(1)
-
-
-async def _cancel(run: str, reason: str) -> RunFinished:
-    # Import it here, because it takes long and the other commands do not need it.
-    from fedbus.agents.runtime.run_control.run_commands import cancel_run
-
-    async with Bus.connect(name="cli", wait_s=CONNECT_S) as bus:
-        return await cancel_run(bus, run, reason)
 
 
 def short_date(time: datetime, with_time: bool) -> str:
@@ -202,7 +193,7 @@ async def _summaries(run: str) -> list[ListedRun]:
         RunUnknownError: the bus has no run of this name.
     """
     summaries: dict[str, ListedRun] = {}
-    async with Bus.connect(name="cli", wait_s=CONNECT_S, create_streams=False) as bus:
+    async with connected("cli") as bus:
         if run != "*":
             await find_run(bus, run)
 

@@ -11,9 +11,8 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
-from fedbus.bus.client import Bus
+from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.files import bus_of, is_recording_name, load_recording
@@ -73,6 +72,5 @@ async def opened_run(run: str, *, command: str) -> AsyncIterator[RunSource]:
         bus = bus_of(recording)
         yield RunSource(bus, await find_run(bus, recording.run))
         return
-    use_running_fedbus()
-    async with Bus.connect(name=command, wait_s=CONNECT_S, create_streams=False) as connected:
-        yield RunSource(connected, await find_run(connected, run))
+    async with connected(command) as live:
+        yield RunSource(live, await find_run(live, run))

@@ -17,7 +17,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import CLIENTS, OUTDATED, delays_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, site_of
 from fedbus.agents.tools.cli.console import print_notice
-from fedbus.agents.tools.cli.local_instance import AGENTS
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
@@ -165,10 +165,14 @@ class StallDiagnosis:
             return sorted(waiting - running)
         return []
 
-    def quiet_s(self) -> float:
-        """Return the seconds since the run's last event or progress, or since the broker was last unreachable."""
+    def quiet_s(self, sequence: int | None = None) -> float:
+        """Return the seconds since the last event or progress, or since the broker was last unreachable.
+
+        Args:
+            sequence: stream sequence of the last event that counts. Default: that of the run's last event.
+        """
         now = self._bus.statistics()
-        seen = (self.view.sequence, now.losses)
+        seen = (self.view.sequence if sequence is None else sequence, now.losses)
         if seen != self._seen or not now.connected:
             self._seen, self._moved_at = seen, time.monotonic()
         return time.monotonic() - self._moved_at
@@ -246,11 +250,14 @@ class StallDiagnosis:
 async def stall_diagnosis(
     bus: Bus, view: RunView, no_client: str = NO_CLIENT, logs: Path | None = None
 ) -> AsyncIterator[StallDiagnosis]:
-    """Yield a diagnosis that receives heartbeats and progress until the end of the block."""
+    """Yield a diagnosis that receives heartbeats and progress until the end of the block.
+
+    If ``view`` has no name, the progress of every run counts.
+    """
     diagnosis = StallDiagnosis(bus, view, no_client, logs)
     async with (
         bus.subscribe_live(Heartbeat) as beats,
-        bus.subscribe_live(Progress, run=view.run) as progress,
+        bus.subscribe_live(Progress, **({"run": view.run} if view.run else {})) as progress,
         background(diagnosis.heartbeats.read(beats)),
         background(diagnosis.read_progress(progress)),
     ):

@@ -14,7 +14,7 @@ from fedbus.agents.client.address import TRYING_AGAIN
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT
 from fedbus.agents.tools.system.client_mix import ClientMix
 
-POLL_S = 1.0
+LOG_POLL_S = 1.0
 """Seconds between two looks at the logs."""
 REPORT_AFTER_S = 4.0
 """Seconds after which a client that cannot join is reported. A restarting gateway is usually back sooner."""
@@ -59,7 +59,7 @@ class StartedClients:
         since: dict[str, float] = {}
         reported: set[str] = set()
         while True:
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(LOG_POLL_S)
             failing, now = self.failing(), time.monotonic()
             since = {name: since.get(name, now) for name in failing}
             if not failing:

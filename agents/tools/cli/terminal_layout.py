@@ -37,12 +37,33 @@ def is_plain(options: ConsoleOptions) -> bool:
     return options.ascii_only or options.legacy_windows
 
 
-def lines_of(console: Console, options: ConsoleOptions, parts: Iterable[RenderableType]) -> Lines:
+def frame(
+    console: Console,
+    options: ConsoleOptions,
+    height: int,
+    head: Iterable[RenderableType],
+    left: Sequence[Listing],
+    right: Sequence[Listing] = (),
+    left_width: int = 0,
+) -> Iterable[Segment]:
+    """Render a frame of at most ``height`` lines: the head, and listings in one or two columns below it."""
+    lines = _lines_of(console, options, head)
+    free = height - len(lines)
+    if right:
+        start = _stacked(console, options.update(width=left_width), free, left)
+        end = _stacked(console, options.update(width=options.max_width - left_width - 2), free, right)
+        lines += _beside(start, end, left_width + 2)
+    else:
+        lines += _stacked(console, options, free, left)
+    return _as_segments(lines[:height], options)
+
+
+def _lines_of(console: Console, options: ConsoleOptions, parts: Iterable[RenderableType]) -> Lines:
     """Render the parts below each other, and return their lines."""
     return [line for part in parts for line in console.render_lines(part, options, pad=False)]
 
 
-def stacked(console: Console, options: ConsoleOptions, height: int, listings: Sequence[Listing]) -> Lines:
+def _stacked(console: Console, options: ConsoleOptions, height: int, listings: Sequence[Listing]) -> Lines:
     """Render the listings below each other in ``height`` lines. The last ones are omitted if they do not fit."""
     shown = [listing for listing in listings if listing.wanted]
     gap = 1 if height >= SPACED_HEIGHT else 0
@@ -50,7 +71,7 @@ def stacked(console: Console, options: ConsoleOptions, height: int, listings: Se
         shown.pop()
     lines: Lines = []
     for listing, rows in zip(shown, divide_lines(height - gap * len(shown), shown), strict=True):
-        lines += [[]] * gap + lines_of(console, options, [listing.draw(rows)])
+        lines += [[]] * gap + _lines_of(console, options, [listing.draw(rows)])
     return lines
 
 
@@ -65,14 +86,14 @@ def divide_lines(height: int, listings: Sequence[Listing]) -> list[int]:
     return heights
 
 
-def beside(left: Lines, right: Lines, width: int) -> Lines:
+def _beside(left: Lines, right: Lines, width: int) -> Lines:
     """Join two blocks side by side. The left one gets ``width`` columns."""
     height = max(len(left), len(right))
     padded = [block + [[]] * (height - len(block)) for block in (left, right)]
     return [Segment.adjust_line_length(start, width) + end for start, end in zip(*padded, strict=True)]
 
 
-def as_segments(lines: Lines, options: ConsoleOptions) -> Iterable[Segment]:
+def _as_segments(lines: Lines, options: ConsoleOptions) -> Iterable[Segment]:
     """Return the lines for a console. If it prints only ASCII, other characters are replaced."""
     for line in lines:
         for text, style, control in line:

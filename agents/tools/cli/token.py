@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Annotated
 
 import typer
-from rich.table import Table
 
 from fedbus.agents.core.client_protocol.access import ROLES
-from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import Role, TokenLimits, TokenRecord, new_token
 
 app = typer.Typer(
@@ -49,7 +46,8 @@ def parse_role(text: str) -> Role:
 
 
 @app.command()
-def create(
+@asynchronous
+async def create(
     role: Annotated[
         str, typer.Option("--role", help="Role: watch, train or admin. Each role includes the ones before it.")
     ],
@@ -74,24 +72,24 @@ def create(
     until = datetime.now(UTC) + parse_duration(expires) if expires else None
     limits = TokenLimits(clients=clients, bytes_per_s=rate)
     token, record = new_token(parse_role(role), note=note[:100], limits=limits, expires=until)
-    use_running_fedbus()
-    asyncio.run(_put(record))
+    async with connected("token", writes=True) as bus:
+        await bus.tokens.put(record)
     typer.echo(token)
     errors.print(f"token {record.id}, role {record.role}{_limits(record)}. It cannot be shown again.", style="dim")
 
 
 @app.command("list")
-def list_tokens(
+@asynchronous
+async def list_tokens(
     ended_too: Annotated[bool, typer.Option("--all", help="Include revoked and expired tokens.")] = False,
 ) -> None:
     """List valid tokens with their roles and limits."""
-    use_running_fedbus()
     now = datetime.now(UTC)
-    records = [record for record in asyncio.run(_all()) if ended_too or not record.ended(now)]
-    table = Table(box=None, padding=(0, 1, 0, 0), pad_edge=False, header_style="dim")
-    for name in ("id", "role", "state", "created"):
-        table.add_column(name, no_wrap=True)
-    table.add_column("limits and note", overflow="fold")
+    async with connected("token") as bus:
+        records = [record for record in await bus.tokens.all() if ended_too or not record.ended(now)]
+    table = plain_table(("id", "role", "state", "created", "limits and note"), padding=(0, 1, 0, 0))
+    for column in table.columns[:-1]:
+        column.no_wrap, column.overflow = True, "ellipsis"
     for record in records:
         # The last word of the reason is "revoked" or "expired".
         state = (record.ended(now) or "valid").split()[-1]
@@ -101,12 +99,13 @@ def list_tokens(
 
 
 @app.command()
-def revoke(
+@asynchronous
+async def revoke(
     name: Annotated[str, typer.Argument(metavar="ID", help="Id of the token, as fedbus token list shows it.")],
 ) -> None:
     """Revoke a token. Its clients are disconnected within two seconds, and their tasks are reassigned."""
-    use_running_fedbus()
-    record = asyncio.run(_revoke(name))
+    async with connected("token", writes=True) as bus:
+        record = await bus.tokens.revoke(name)
     console.print(f"{record.id} is revoked")
 
 
@@ -119,18 +118,3 @@ def _limits(record: TokenRecord) -> str:
     if record.expires is not None:
         text += f", until {record.expires.astimezone():%Y-%m-%d %H:%M:%S}"
     return text
-
-
-async def _put(record: TokenRecord) -> None:
-    async with Bus.connect(name="token", wait_s=CONNECT_S) as bus:
-        await bus.tokens.put(record)
-
-
-async def _all() -> list[TokenRecord]:
-    async with Bus.connect(name="token", wait_s=CONNECT_S, create_streams=False) as bus:
-        return await bus.tokens.all()
-
-
-async def _revoke(name: str) -> TokenRecord:
-    async with Bus.connect(name="token", wait_s=CONNECT_S) as bus:
-        return await bus.tokens.revoke(name)

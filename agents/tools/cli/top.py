@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Annotated
 
@@ -17,21 +17,19 @@ from fedbus.agents.client.address import GatewayUnreachableError
 from fedbus.agents.client.handshake import GatewayRefusedError
 from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.agents.core.views.status import BEFORE_TRAINING
-from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.process import HEARTBEAT_S
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.clients import AdminToken, Gateway, administrators_token, ask_for_clients, find_gateway
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.live_render import keep_drawing
-from fedbus.agents.tools.cli.local_instance import AGENTS
 from fedbus.agents.tools.cli.long_running import until_interrupted
 from fedbus.agents.tools.cli.run_list import SUMMARISED, update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
 from fedbus.agents.tools.cli.top_view import BusPicture, BusView, bus_json
-from fedbus.bus.broker.settings import BusSettings
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError
-from fedbus.bus.process.tasks import background
+from fedbus.bus.process.tasks import background, gather_or_cancel
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 
@@ -57,14 +55,11 @@ def top(
 
     Without a terminal, one snapshot is printed.
     """
-    asyncio.run(until_interrupted(_top(use_running_fedbus(), gateway, token, as_json)))
+    asyncio.run(until_interrupted(_top(gateway, token, as_json)))
 
 
-async def _top(load_settings: Callable[[], BusSettings], gateway: str, token: str, as_json: bool) -> None:
-    async with (
-        Bus.connect(load_settings, name="top", wait_s=CONNECT_S, create_streams=False) as bus,
-        bus_monitor(bus, gateway, token) as monitor,
-    ):
+async def _top(gateway: str, token: str, as_json: bool) -> None:
+    async with connected("top") as bus, background((monitor := _BusMonitor(bus, gateway, token)).collect()):
         view = monitor.view
         if console.is_interactive and not as_json:
             await monitor.first_answers()
@@ -86,7 +81,7 @@ async def _until(condition: Callable[[], bool], *, within_s: float) -> None:
         await asyncio.sleep(CHECK_S)
 
 
-class BusMonitor:
+class _BusMonitor:
     """Collects the state of a bus in ``view``, from heartbeats, events, the broker and the gateway."""
 
     def __init__(self, bus: Bus, gateway: str, token: str) -> None:
@@ -113,14 +108,16 @@ class BusMonitor:
         """Wait for the first answers of broker and gateway, so that the first frame does not show missing data."""
         await _until(lambda: not self._pending, within_s=2 * ANSWER_S)
 
-    async def read_heartbeats(self) -> None:
-        """Read heartbeats until cancelled."""
+    async def collect(self) -> None:
+        """Keep ``view`` up to date until cancelled."""
+        await gather_or_cancel([self._read_heartbeats(), self._follow(), self._poll_broker(), self._poll_gateway()])
+
+    async def _read_heartbeats(self) -> None:
         async with self._bus.subscribe_live(Heartbeat) as beats:
             async for beat in beats:
                 self.view.beats[beat.role, beat.id] = beat, datetime.now(UTC)
 
-    async def follow(self) -> None:
-        """Follow the runs until cancelled."""
+    async def _follow(self) -> None:
         async with self._bus.follow([events_of_type(event.TYPE) for event in (*SUMMARISED, *BEFORE_TRAINING)]) as items:
             async for item in items:
                 if isinstance(item, Stored):
@@ -128,7 +125,7 @@ class BusMonitor:
                 elif isinstance(item, CaughtUp):
                     self._pending.discard("runs")
 
-    async def poll_broker(self) -> None:
+    async def _poll_broker(self) -> None:
         """Request the queue lengths and the number of events every ``POLL_S`` seconds until cancelled."""
         while True:
             self.view.connected = self._bus.statistics().connected
@@ -140,7 +137,7 @@ class BusMonitor:
                 self._pending.discard("queues")
             await asyncio.sleep(POLL_S)
 
-    async def poll_gateway(self) -> None:
+    async def _poll_gateway(self) -> None:
         """Request the connected clients every ``POLL_S`` seconds until cancelled."""
         while True:
             with contextlib.suppress(
@@ -157,16 +154,3 @@ class BusMonitor:
             self.view.clients = None
             self._pending.discard("clients")
             await asyncio.sleep(POLL_S)
-
-
-@contextlib.asynccontextmanager
-async def bus_monitor(bus: Bus, gateway: str, token: str) -> AsyncIterator[BusMonitor]:
-    """Yield a monitor that is updated until the end of the block."""
-    monitor = BusMonitor(bus, gateway, token)
-    async with (
-        background(monitor.read_heartbeats()),
-        background(monitor.follow()),
-        background(monitor.poll_broker()),
-        background(monitor.poll_gateway()),
-    ):
-        yield monitor

@@ -17,10 +17,15 @@ from fedbus.agents.core.views.round import seconds_between
 from fedbus.agents.runtime.heartbeats import DELAY
 from fedbus.agents.tools.cli.clients import ConnectedClient
 from fedbus.agents.tools.cli.console import one_line
-from fedbus.agents.tools.cli.local_instance import AGENTS
 from fedbus.agents.tools.cli.run_list import ListedRun
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S, delays_of
-from fedbus.agents.tools.cli.terminal_layout import Listing, as_segments, beside, clock, columns, lines_of, stacked
+from fedbus.agents.tools.cli.terminal_layout import (
+    Listing,
+    clock,
+    columns,
+    frame,
+)
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.workers.backlogs import Measured
 
 WIDE, LEFT_WIDTH = 130, 64
@@ -126,15 +131,10 @@ class BusPicture:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Render the lines for this console."""
-        head = lines_of(console, options, self._head())
-        height, (agents, queues, runs, clients) = self.height - len(head), self._listings()
+        agents, queues, runs, clients = self._listings()
         if options.max_width >= WIDE:
-            left = stacked(console, options.update(width=LEFT_WIDTH), height, [agents, queues])
-            rest = options.update(width=options.max_width - LEFT_WIDTH - 2)
-            body = beside(left, stacked(console, rest, height, [runs, clients]), LEFT_WIDTH + 2)
-        else:
-            body = stacked(console, options, height, [agents, runs, queues, clients])
-        yield from as_segments((head + body)[: self.height], options)
+            return frame(console, options, self.height, self._head(), [agents, queues], [runs, clients], LEFT_WIDTH)
+        return frame(console, options, self.height, self._head(), [agents, runs, queues, clients])
 
     def _head(self) -> Iterator[RenderableType]:
         view, rate = self.view, self.view.events_per_s()

@@ -4,26 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable
 from typing import Annotated
 
 import typer
 
 from fedbus.agents.core.schemas.events import Progress, RunFinished
-from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
+from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.tools.cli.bus_commands import RunArgument, asynchronous, connected
 from fedbus.agents.tools.cli.run_display import RunDisplay, run_display
 from fedbus.agents.tools.cli.stall_diagnosis import stall_diagnosis
-from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 
-RunArgument = Annotated[str, typer.Argument(help="Name of the run.")]
 
-
-def watch(
+@asynchronous
+async def watch(
     run: RunArgument,
     since: Annotated[int, typer.Option("--since", min=0, help="Show only events after this stream sequence.")] = 0,
     as_json: Annotated[
@@ -34,39 +31,35 @@ def watch(
 
     You can start watching at any time, also after the run has ended.
     """
-    status = asyncio.run(_watch(use_running_fedbus(), run, since, as_json))
-    raise typer.Exit(0 if status == "completed" else 1)
-
-
-async def _watch(load_settings: Callable[[], BusSettings], run: str, since: int, as_json: bool) -> str:
-    async with Bus.connect(load_settings, name="watch", wait_s=CONNECT_S, create_streams=False) as bus:
+    async with connected("watch") as bus:
         await find_run(bus, run)
         # This logs which events of the run the broker has lost. Do it before the first output.
         await bus.unreadable_subjects(events_of(run))
         if as_json:
-            return await _watch_as_json(bus, run, since)
-        with run_display(run, since=since) as display:
-            async with (
-                stall_diagnosis(bus, display.view) as diagnosis,
-                background(diagnosis.report_when_quiet(display.show_missing)),
-            ):
-                return (await follow_to_the_end(bus, run, display)).status
+            status = await _watch_as_json(bus, run, since)
+        else:
+            with run_display(run, since=since) as display:
+                async with (
+                    stall_diagnosis(bus, display.view) as diagnosis,
+                    background(diagnosis.report_when_quiet(display.show_missing)),
+                ):
+                    status = (await follow_to_the_end(bus, run, display)).status
+    raise typer.Exit(0 if status == "completed" else 1)
 
 
 async def _watch_as_json(bus: Bus, run: str, since: int) -> str:
     async with bus.follow(events_of(run), after=since) as items:
         async for item in items:
             if isinstance(item, Stored):
-                typer.echo(as_json_line(item))
+                line = {
+                    "sequence": item.sequence,
+                    "time": item.time.isoformat(),
+                    "event": json.loads(item.event.to_json()),
+                }
+                typer.echo(json.dumps(line, separators=(",", ":")))
                 if isinstance(item.event.data, RunFinished):
                     return item.event.data.status
     raise AssertionError("a live subscription has no end")
-
-
-def as_json_line(stored: Stored) -> str:
-    """Return an event with its stream sequence and time as one line of JSON."""
-    body = {"sequence": stored.sequence, "time": stored.time.isoformat(), "event": json.loads(stored.event.to_json())}
-    return json.dumps(body, separators=(",", ":"))
 
 
 async def follow_to_the_end(bus: Bus, run: str, display: RunDisplay) -> RunFinished:
@@ -76,11 +69,18 @@ async def follow_to_the_end(bus: Bus, run: str, display: RunDisplay) -> RunFinis
     """
     caught_up = asyncio.Event()
     finished: RunFinished | None = None
-    async with (
-        background(_show_progress(bus, run, display)),
-        background(_draw(caught_up, display)),
-        bus.follow(events_of(run)) as items,
-    ):
+
+    async def draw() -> None:
+        # Start to draw once all stored events are read, so that past states do not flicker by.
+        await caught_up.wait()
+        await display.refresh()
+
+    async def show_progress() -> None:
+        async with bus.subscribe_live(Progress, run=run) as messages:
+            async for progress in messages:
+                display.add_progress(progress)
+
+    async with background(show_progress()), background(draw()), bus.follow(events_of(run)) as items:
         async for item in items:
             if isinstance(item, CaughtUp):
                 caught_up.set()
@@ -91,15 +91,3 @@ async def follow_to_the_end(bus: Bus, run: str, display: RunDisplay) -> RunFinis
             if finished is not None and caught_up.is_set():
                 return finished
     raise AssertionError("a live subscription has no end")
-
-
-async def _draw(caught_up: asyncio.Event, display: RunDisplay) -> None:
-    # Start to draw once all stored events are read, so that past states do not flicker by.
-    await caught_up.wait()
-    await display.refresh()
-
-
-async def _show_progress(bus: Bus, run: str, display: RunDisplay) -> None:
-    async with bus.subscribe_live(Progress, run=run) as items:
-        async for progress in items:
-            display.add_progress(progress)

@@ -22,18 +22,15 @@ from fedbus.agents.tools.cli.event_lines import attack_text, kind_of, marked_use
 from fedbus.agents.tools.cli.run_progress import newest_round, waits_for
 from fedbus.agents.tools.cli.terminal_layout import (
     Listing,
-    as_segments,
     bar,
-    beside,
     cells,
     clock,
     columns,
+    frame,
     is_plain,
-    lines_of,
     packed,
     rate,
     sparkline,
-    stacked,
 )
 
 WIDE = 116
@@ -76,16 +73,11 @@ class RunPicture:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Render the lines for this console."""
-        head = lines_of(console, options, self._head(options.max_width, plain=is_plain(options)))
-        free = self.height - len(head)
+        head = self._head(options.max_width, plain=is_plain(options))
         rounds, work, latest = _rounds(self.view), _work(self.view), _latest(self.latest)
         if options.max_width >= WIDE:
-            left = stacked(console, options.update(width=TABLE_WIDTH), free, [rounds])
-            rest = options.update(width=options.max_width - TABLE_WIDTH - 2)
-            body = beside(left, stacked(console, rest, free, [work, latest]), TABLE_WIDTH + 2)
-        else:
-            body = stacked(console, options, free, [rounds, work, latest])
-        yield from as_segments((head + body)[: self.height], options)
+            return frame(console, options, self.height, head, [rounds], [work, latest], TABLE_WIDTH)
+        return frame(console, options, self.height, head, [rounds, work, latest])
 
     def _head(self, width: int, *, plain: bool) -> Iterator[RenderableType]:
         view, newest = self.view, newest_round(self.view)
@@ -94,7 +86,9 @@ class RunPicture:
         if view.finished is None:
             yield one_line((waits, "dim"))
         elif view.finished.reason:
-            yield one_line((f"{view.finished.reason}{''.join(_codes(view))}", "red"), wraps=True)
+            failures = (round_.rules.failed for round_ in view.rounds.values())
+            codes = "".join(f" [{failed.code}]" for failed in failures if failed and failed.code)
+            yield one_line((f"{view.finished.reason}{codes}", "red"), wraps=True)
         yield from (one_line((line, "yellow"), wraps=True) for line in self.missing if line != waits)
         if view.started is not None and (attack := attack_text(view.started)):
             yield _row("attack", (attack, "red"))
@@ -147,14 +141,6 @@ class RunPicture:
         round_ = with_updates[-1]
         seconds = seconds_between(round_.planned_at, round_.ended_at or self.now) or 0
         return f"{rate(round_.submitted, seconds, 'updates')}, {rate(round_.trained_images, seconds, things)}"
-
-
-def _codes(view: RunView) -> Iterator[str]:
-    return (
-        f" [{round_.rules.failed.code}]"
-        for round_ in view.rounds.values()
-        if round_.rules.failed and round_.rules.failed.code
-    )
 
 
 def _row(label: str, *parts: str | tuple[str, str]) -> RenderableType:
@@ -234,7 +220,7 @@ def _rounds(view: RunView) -> Listing:
     # Only the last two rounds can be unfinished: the next one may be requested while one is running.
     ended = len(view.rounds) - sum(not round_.ended for round_ in islice(reversed(view.rounds.values()), 2))
     if base is None or not ended:
-        return Listing(0, _no_lines)
+        return Listing(0, lambda height: Group())
 
     def draw(height: int) -> RenderableType:
         newest = islice((round_ for round_ in reversed(view.rounds.values()) if round_.ended), height - 1)
@@ -273,13 +259,11 @@ def _work(view: RunView) -> Listing:
     def draw(height: int) -> RenderableType:
         rows = [
             (
-                *(
-                    progress.client,
-                    marked_user(view, progress.user),
-                    WORK[progress.phase],
-                    str(progress.images_seen),
-                    str(progress.trained_images),
-                ),
+                progress.client,
+                marked_user(view, progress.user),
+                WORK[progress.phase],
+                str(progress.images_seen),
+                str(progress.trained_images),
                 f"{progress.loss:.3f}" if progress.loss is not None else "",
             )
             for progress in active[: height - 1]
@@ -305,7 +289,3 @@ def _latest(lines: Sequence[str]) -> Listing:
 def _table(lines: Sequence[str]) -> RenderableType:
     heading, *rows = lines
     return Group(one_line((heading, "dim")), *map(one_line, rows))
-
-
-def _no_lines(_: int) -> RenderableType:
-    return Group()

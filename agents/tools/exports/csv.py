@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import csv
+from contextlib import suppress
 from pathlib import Path
 
-from fedbus.agents.tools.analysis.tables import as_csv
+from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
 from fedbus.agents.tools.exports.files import TableFiles
 
 
 class Export(TableFiles):
     """``rounds.csv``, ``users.csv`` and ``clients.csv``."""
 
-    def __init__(self, run: str, folder: Path) -> None:
-        super().__init__(run, folder, ".csv", lambda table: as_csv(table).encode(), _columns_of)
+    ENDING = ".csv"
 
+    def encode(self, table: ResultTable) -> bytes:
+        """Return the table as CSV."""
+        return as_csv(table).encode()
 
-def _columns_of(path: Path) -> list[str]:
-    try:
-        with path.open(encoding="utf-8", newline="") as file:
+    def columns_of(self, path: Path) -> list[str]:
+        """Return the first row of the file."""
+        with suppress(csv.Error, ValueError), path.open(encoding="utf-8", newline="") as file:
             return next(csv.reader(file), [])
-    except csv.Error as error:
-        raise ValueError(str(error)) from None
+        return []

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Collection, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from pathlib import Path
+from typing import ClassVar
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.tables import TABLES, ResultTable, RoundRow, table_of
@@ -19,28 +21,24 @@ KEYS = {
 """Columns that identify a file as an earlier export of a table. Every version of fedbus has written them."""
 
 
-class TableFiles:
-    """Writes the tables ``rounds``, ``users`` and ``clients`` into ``FOLDER/RUN`` whenever a round's metrics are final.
+class TableFiles(ABC):
+    """Writes ``rounds``, ``users`` and ``clients`` into ``FOLDER/RUN`` whenever a round's metrics are final."""
 
-    Args:
-        ending: file name extension, with its dot.
-        encode: returns the content of a file.
-        columns_of: returns the column names of an existing file. Raises ``ValueError`` if the file has no table.
-    """
+    ENDING: ClassVar[str]
+    """File name extension, with its dot."""
 
-    def __init__(
-        self,
-        run: str,
-        folder: Path,
-        ending: str,
-        encode: Callable[[ResultTable], bytes],
-        columns_of: Callable[[Path], Collection[str]],
-    ) -> None:
+    def __init__(self, run: str, folder: Path) -> None:
         self._folder = folder / run
-        self._ending = ending
-        self._encode = encode
-        self._columns_of = columns_of
-        self.hint = f"{shlex.quote(str(self._folder))}/{{{','.join(TABLES)}}}{ending}"
+        self._paths = {name: self._folder / f"{name}{self.ENDING}" for name in TABLES}
+        self.hint = f"{shlex.quote(str(self._folder))}/{{{','.join(TABLES)}}}{self.ENDING}"
+
+    @abstractmethod
+    def encode(self, table: ResultTable) -> bytes:
+        """Return the content of a file."""
+
+    @abstractmethod
+    def columns_of(self, path: Path) -> list[str]:
+        """Return the column names of an existing file, or an empty list if it has no table."""
 
     def begin(self, view: RunView) -> None:
         """Create the folder.
@@ -49,9 +47,8 @@ class TableFiles:
             ExportOccupiedError: the folder has a file of the same name that is not an export.
         """
         self._folder.mkdir(parents=True, exist_ok=True)
-        for name in TABLES:
-            path = self._folder / f"{name}{self._ending}"
-            if path.exists() and not self._is_export(path, name):
+        for name, path in self._paths.items():
+            if path.exists() and not KEYS[name] <= set(self.columns_of(path)):
                 raise ExportOccupiedError(
                     f"{path} exists and was not written by fedbus export",
                     hint="move the file away, or choose another folder with --out",
@@ -59,16 +56,9 @@ class TableFiles:
 
     def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
         """Write all tables again, including the state of rounds that are not final."""
-        for name in TABLES:
-            path = self._folder / f"{name}{self._ending}"
-            write_atomically(path, self._encode(table_of(view, name)), durable=False)
+        for name, path in self._paths.items():
+            write_atomically(path, self.encode(table_of(view, name)), durable=False)
 
     def end(self, view: RunView) -> None:
         """Write all tables a last time, because events may have followed the last round."""
         self.take((), view)
-
-    def _is_export(self, path: Path, name: str) -> bool:
-        try:
-            return KEYS[name] <= set(self._columns_of(path))
-        except ValueError:
-            return False

@@ -13,8 +13,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.spans import Span, spans_of
 from fedbus.agents.tools.analysis.tables import RoundRow
 from fedbus.agents.tools.exports.direct import connect_directly
-from fedbus.agents.tools.system.settings import TraceSettings
-from fedbus.agents.tools.system.tracing import EXTRA, SENDER
+from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import package
 from fedbus.bus.process.logs import without_login
@@ -36,13 +35,13 @@ class Export:
     """
 
     def __init__(self, run: str, folder: Path) -> None:
-        self._sdk = package("opentelemetry.sdk.trace", EXTRA)
-        self._api = package("opentelemetry.trace", EXTRA)
-        resources = package("opentelemetry.sdk.resources", EXTRA)
+        self._sdk = package("opentelemetry.sdk.trace", TRACE_EXTRA)
+        self._api = package("opentelemetry.trace", TRACE_EXTRA)
+        resources = package("opentelemetry.sdk.resources", TRACE_EXTRA)
         self._resource = resources.Resource.create({"service.name": "fedbus"})
         url = TraceSettings().url
         connect_directly(url)
-        self._sender = package(SENDER, EXTRA).OTLPSpanExporter(endpoint=url)
+        self._sender = package(TRACE_SENDER, TRACE_EXTRA).OTLPSpanExporter(endpoint=url)
         self._sent: set[int] = set()
         self._sending = threading.Lock()
         self._url = without_login(url)

@@ -15,20 +15,21 @@ EXTRA = "fedbus[parquet]"
 class Export(TableFiles):
     """``rounds.parquet``, ``users.parquet`` and ``clients.parquet``."""
 
+    ENDING = ".parquet"
+
     def __init__(self, run: str, folder: Path) -> None:
-        package("polars", EXTRA)
-        super().__init__(run, folder, ".parquet", _encoded, _columns_of)
+        self._polars = package("polars", EXTRA)
+        super().__init__(run, folder)
 
+    def encode(self, table: ResultTable) -> bytes:
+        """Return the table as Parquet."""
+        file = io.BytesIO()
+        as_polars(table).write_parquet(file)
+        return file.getvalue()
 
-def _encoded(table: ResultTable) -> bytes:
-    file = io.BytesIO()
-    as_polars(table).write_parquet(file)
-    return file.getvalue()
-
-
-def _columns_of(path: Path) -> list[str]:
-    polars = package("polars", EXTRA)
-    try:
-        return list(polars.read_parquet_schema(path))
-    except polars.exceptions.PolarsError as error:
-        raise ValueError(str(error)) from None
+    def columns_of(self, path: Path) -> list[str]:
+        """Return the names in the file's schema."""
+        try:
+            return list(self._polars.read_parquet_schema(path))
+        except (self._polars.exceptions.PolarsError, ValueError):
+            return []

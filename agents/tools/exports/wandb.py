@@ -5,6 +5,7 @@ The environment variable ``WANDB_MODE`` overrides this choice.
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
 import shutil
@@ -17,7 +18,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.tables import RoundRow
 from fedbus.agents.tools.exports.exporter import round_metrics, settings
 from fedbus.agents.tools.exports.failures import ExportOccupiedError, causes_of, errors_of
-from fedbus.agents.tools.exports.wandb_files import EXTRA, earlier_folders, mark
+from fedbus.agents.tools.exports.wandb_files import EXTRA, MARK, earlier_folders
 from fedbus.bus.process.installation import package
 
 PROJECT = "fedbus"
@@ -71,7 +72,8 @@ class Export:
             )
         if self._mode == "offline":
             folder = Path(self._tracked.dir).parent
-            mark(folder, {STARTED: config[STARTED]})
+            # wandb's own file has the start time too, but may still be incomplete after wandb has closed the run.
+            (folder / MARK).write_text(json.dumps({STARTED: config[STARTED]}))
             self.hint = f"wandb sync {shlex.quote(os.path.relpath(folder))}"
 
     def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:

@@ -20,14 +20,6 @@ MARK = "fedbus.json"
 """File in the folder of an offline export, with the part of the config that identifies the run. W&B ignores it."""
 
 
-def mark(folder: Path, config: Mapping[str, Any]) -> None:
-    """Write the part of the config that identifies the run into the folder of its offline export.
-
-    wandb's own file has it too, but may still be incomplete after wandb has closed the run.
-    """
-    (folder / MARK).write_text(json.dumps(config))
-
-
 def earlier_folders(folder: Path, run: str) -> Iterator[tuple[Path, Mapping[str, Any]]]:
     """Yield each offline folder of the W&B run with this id, with the content of its mark or else its whole config.
 

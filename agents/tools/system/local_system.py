@@ -8,7 +8,6 @@ import logging
 import os
 import secrets
 import socket
-import sys
 from collections import ChainMap
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -20,9 +19,9 @@ from fedbus.agents.runtime.settings import MetricsSettings, check_environment
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import MOST_TABS, browser_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.launcher import launcher
+from fedbus.agents.tools.system.launcher import OWN, launcher
 from fedbus.agents.tools.system.processes import Command, Supervisor, supervisor
-from fedbus.agents.tools.system.tracing import check_tracing, tracing
+from fedbus.agents.tools.system.tracing import check_tracing
 from fedbus.agents.tools.system.user_cache import cache_environment
 from fedbus.bus.broker.cluster import places, store_of
 from fedbus.bus.broker.leaf import hub_url
@@ -31,7 +30,7 @@ from fedbus.bus.broker.server import EmbeddedServer, Member, check_port_free, em
 from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.payload import SITE
+from fedbus.bus.schemas.payload import OPERATOR, SITE
 
 GATEWAY_READY_S = 60.0
 """Seconds in which the gateway must start. Importing its modules takes about one, and much longer on a busy machine."""
@@ -76,7 +75,7 @@ class System:
     def agent(self, name: str) -> Command:
         """Return the command for one of the ``agents``."""
         role = role_of(name)
-        argv = (sys.executable, "-P", "-m", f"fedbus.agents.{role}")
+        argv = (*OWN, f"fedbus.agents.{role}")
         # A ChainMap refers to `self.environment`, so a restarted agent gets variables set after its first start.
         environment = ChainMap(
             self.connection.env(self.role or role), {"FEDBUS_METRICS_PORT": self._port_of(name)}, self.environment
@@ -206,7 +205,7 @@ def client_commands(
     environment = connection.env() | cache_environment(store)
     for index in range(1, mix.native + 1):
         name = f"{prefix}native-{index}"
-        argv = [sys.executable, "-P", "-m", "fedbus.agents.client", "--gateway", connection.gateway_url, "--name", name]
+        argv = [*OWN, "fedbus.agents.client", "--gateway", connection.gateway_url, "--name", name]
         argv += ["--threads", str(threads or 1), *(["--synthetic"] if synthetic else [])]
         argv += ["--engine", engine] if engine else []
         commands.append(Command(name, argv, logs / f"{name}.log", environment, is_client=True))
@@ -295,7 +294,8 @@ async def running_system(
             for name in reversed(names):
                 processes.start(system.agent(name))
             if is_traced:
-                processes.start(tracing(connection, logs))
+                argv = (*OWN, "fedbus.agents.tools.cli", "export", "--to", "otel")
+                processes.start(Command("traces", argv, logs / "traces.log", connection.env(OPERATOR)))
             await system.find_gateway()
             system.connection = system.connection.model_copy(update={"hub": _hub_addresses(connection, sites, cluster)})
             yield system

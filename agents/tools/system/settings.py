@@ -7,6 +7,9 @@ from pathlib import Path
 from pydantic import Field
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
+TRACE_EXTRA, TRACE_SENDER = "fedbus[otel]", "opentelemetry.exporter.otlp.proto.http.trace_exporter"
+"""Requirement that installs OpenTelemetry, and its module that sends traces."""
+
 
 class SystemSettings(BaseSettings):
     """Settings of the supervisor, the broker and headless browsers, from the variables ``FEDBUS_<FIELD>``."""

@@ -1,6 +1,6 @@
 """Report on a run: report.json, a report.html that works offline, and a short table for the terminal."""
 
-from fedbus.agents.tools.analysis.report.build import build_report
+from fedbus.agents.tools.analysis.report.build import build_report, read_details
 from fedbus.agents.tools.analysis.report.changes import sides_in_a_line
 from fedbus.agents.tools.analysis.report.classes import majority_baseline
 from fedbus.agents.tools.analysis.report.model import Report
@@ -15,6 +15,7 @@ __all__ = [
     "check_report_outputs",
     "lowest_users_table",
     "majority_baseline",
+    "read_details",
     "recorded_to_view",
     "results_in_words",
     "sides_in_a_line",

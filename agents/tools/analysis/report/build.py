@@ -26,6 +26,7 @@ from fedbus.agents.tools.analysis.report.model import (
     TimeReport,
 )
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import EventBus
 
 
 class NoSuchRunError(FedbusError):
@@ -86,6 +87,12 @@ def build_report(
         user_results=summary_of(users) if users else None,
         time=_time(view, rounds, counts.total, wall_s),
     )
+
+
+async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None:
+    """Return the confusion matrices of the run's newest evaluation, or None before the first one."""
+    newest = view.newest_evaluation
+    return EvaluationDetails.model_validate_json(await bus.objects.get(newest.details)) if newest else None
 
 
 def _accepted_tasks(view: RoundView) -> list[TaskView]:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from fedbus.agents.tools.analysis.report.classes import quoted_name
 from fedbus.agents.tools.analysis.report.model import ClassReport
 
-SHOWN = 2
+_SHOWN_CLASSES = 2
 """Maximum number of improved and of worsened classes that a line names."""
 
 
@@ -33,19 +33,14 @@ class Sides(NamedTuple):
     worse: list[Change]
 
 
-def changes(classes: Sequence[ClassReport]) -> list[Change]:
-    """Return the changes of all classes with held-out examples, from the largest gain to the largest loss."""
+def both_sides(classes: Sequence[ClassReport]) -> Sides:
+    """Return the improved and the worsened classes, without those that did not change."""
     known = [
         Change(report.name, report.images, report.base, report.final)
         for report in classes
         if report.base is not None and report.final is not None
     ]
-    return sorted(known, key=lambda change: change.points, reverse=True)
-
-
-def both_sides(classes: Sequence[ClassReport]) -> Sides:
-    """Return the improved and the worsened classes, without those that did not change."""
-    ordered = changes(classes)
+    ordered = sorted(known, key=lambda change: change.points, reverse=True)
     return Sides(
         [change for change in ordered if change.points > 0], [change for change in ordered[::-1] if change.points < 0]
     )
@@ -58,8 +53,8 @@ def sides_in_a_line(classes: Sequence[ClassReport]) -> str:
 
 
 def _named(side: Sequence[Change]) -> str:
-    named = [f"{quoted_name(change.name)} {in_points(change.points)}" for change in side[:SHOWN]]
-    more = [f"{len(side) - SHOWN} more"] if len(side) > SHOWN else []
+    named = [f"{quoted_name(change.name)} {in_points(change.points)}" for change in side[:_SHOWN_CLASSES]]
+    more = [f"{len(side) - _SHOWN_CLASSES} more"] if len(side) > _SHOWN_CLASSES else []
     return ", ".join(named + more) or "none"
 
 

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from rich import box
+from collections.abc import Callable
+
 from rich.table import Table
 
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import choice_note, name_of
 from fedbus.agents.core.views.metric import metric_of
-from fedbus.agents.tools.analysis.report.model import Report
+from fedbus.agents.tools.analysis.report.model import Report, RoundReport
+from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
 
-NONE = "–"
-"""Shown instead of a missing value."""
 BEST = "best "
 """Marks the accuracy of the best model. It precedes the number, so that the numbers stay aligned on the right."""
 
@@ -22,9 +23,9 @@ def summary_table(report: Report, *, note: str = "") -> Table:
     ``note`` is added to the caption with the total duration.
     """
     title = f"{report.run}: {report.status}"
-    table = Table(title=title, title_justify="left", box=box.SIMPLE_HEAD, show_edge=False, padding=0)
+    table = ruled_table((), title=title, title_justify="left", padding=0)
     table.add_column("round", no_wrap=True)
-    metric, own = metric_of(report.kind), report.own_by_round
+    metric = metric_of(report.kind)
     has_backdoor = report.base is not None and report.base.backdoor is not None
     for heading in metric.headings(noun_for_examples(report.kind)):
         if metric.is_percentage:
@@ -35,25 +36,32 @@ def summary_table(report: Report, *, note: str = "") -> Table:
             table.add_column(heading, justify="right")
     for heading in (*["backdoor"] * has_backdoor, "loss", "trained", "updates", "time"):
         table.add_column(heading, justify="right")
-
-    if report.base is not None:
-        backdoor = [percent(report.base.backdoor)] * has_backdoor
-        cells = metric.cells(own.get(0), marked_accuracy(report, 0), report.base.mean_absolute_error)
-        table.add_row("base", *cells, *backdoor, f"{report.base.loss:.3f}", *[NONE] * 3)
-    for row in report.rounds:
-        table.add_row(
-            str(row.round),
-            *metric.cells(own.get(row.round), marked_accuracy(report, row.round), row.mean_absolute_error),
-            *[percent(row.backdoor)] * has_backdoor,
-            number(row.loss, 3),
-            str(row.trained_images),
-            f"{row.updates_accepted}/{row.updates_accepted + row.updates_missing}",
-            NONE if row.seconds is None else duration(row.seconds),
-        )
+    for name, *cells in model_rows(report, duration, with_backdoor=has_backdoor):
+        table.add_row(name.removeprefix("round "), *cells)
     has_copies = report.batch_size is None and report.augmentations > 0
     notes = ["trained includes augmented copies"] * has_copies + [note] * bool(note)
     table.caption = "; ".join([f"{duration(report.wall_seconds)} in total", *notes])
     return table
+
+
+def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdoor: bool = False) -> list[list[str]]:
+    """Return a row for the base model and for each round: its name, its scores, examples, updates and duration."""
+    metric, own = metric_of(report.kind), report.own_by_round
+
+    def scores(number: int, model: Score | RoundReport) -> list[str]:
+        is_best = report.compared and report.best is not None and report.best.round == number
+        value = report.held_out_by_round.get(number)
+        held_out = f"{BEST if is_best else ''}{NONE if value is None else metric.text(value)}"
+        backdoor = [NONE if model.backdoor is None else f"{model.backdoor:.1%}"] * with_backdoor
+        loss = NONE if model.loss is None else f"{model.loss:.3f}"
+        return [*metric.cells(own.get(number), held_out, model.mean_absolute_error), *backdoor, loss]
+
+    rows = [["base", *scores(0, report.base), *[NONE] * 3]] if report.base else []
+    for row in report.rounds:
+        updates = f"{row.updates_accepted}/{row.updates_accepted + row.updates_missing}"
+        time = NONE if row.seconds is None else time_text(row.seconds)
+        rows.append([f"round {row.round}", *scores(row.round, row), str(row.trained_images), updates, time])
+    return rows
 
 
 def results_in_words(report: Report) -> list[str]:
@@ -84,26 +92,9 @@ def best_in_words(report: Report) -> str:
     return f"best: {name_of(best)}, {quality}{choice_note(best, accuracy)}"
 
 
-def marked_accuracy(report: Report, round_number: int) -> str:
-    """Format the accuracy or R² of a round's model, and mark the best one of the run. Round 0 is the base model."""
-    is_best = report.compared and report.best is not None and report.best.round == round_number
-    value = report.held_out_by_round.get(round_number)
-    return f"{BEST if is_best else ''}{NONE if value is None else metric_of(report.kind).text(value)}"
-
-
 def duration(seconds: float) -> str:
     """Format a duration: in seconds, or from ten minutes in hours and minutes, which simulated runs can take."""
     if seconds < 600:
         return f"{seconds:.1f} s"
     hours, minutes = divmod(round(seconds / 60), 60)
     return f"{hours} h {minutes} min" if hours else f"{minutes} min"
-
-
-def percent(fraction: float | None) -> str:
-    """Format a fraction of 1 as a percentage with one digit after the point."""
-    return NONE if fraction is None else f"{fraction:.1%}"
-
-
-def number(value: float | None, digits: int) -> str:
-    """Format a number with a fixed number of digits after the point."""
-    return NONE if value is None else f"{value:.{digits}f}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from rich import box
 from rich.markup import escape
 from rich.table import Table
 
@@ -10,6 +9,7 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.metric import ACCURACY
 from fedbus.agents.core.views.user_results import MeasuredOn
 from fedbus.agents.core.views.user_summary import UserSummary
+from fedbus.agents.tools.analysis.text_tables import ruled_table
 
 MEASURED: dict[MeasuredOn, str] = {
     "held-back": "the examples that the run held back from each user",
@@ -27,35 +27,32 @@ _ROWS = {
 
 def users_table(summary: UserSummary) -> Table:
     """Return a table with the means and the spread over the users, before and after the run."""
-    table = _table("accuracy of the users", "base", f"round {summary.round}", "points")
-    if summary.alone is not None:
-        table.add_column("alone", justify="right")
+    table = _users_table(summary, "accuracy of the users")
     for name, text in _ROWS.items():
         before, after = getattr(summary.before, name), getattr(summary.after, name)
-        own = [ACCURACY.text(getattr(summary.alone, name))] if summary.alone else []
-        table.add_row(text, ACCURACY.text(before), ACCURACY.text(after), f"{100 * (after - before):+.1f}", *own)
+        table.add_row(text, *_before_and_after(before, after, getattr(summary.alone, name, None)))
     return table
 
 
 def lowest_users_table(summary: UserSummary) -> Table:
     """Return a table of the users with the lowest accuracy after the run."""
-    table = _table("lowest accuracy", "examples", "base", f"round {summary.round}", "points")
-    if summary.alone is not None:
-        table.add_column("alone", justify="right")
+    table = _users_table(summary, "lowest accuracy", "examples")
     for user in summary.lowest:
-        own = [] if user.alone is None else [ACCURACY.text(user.alone)]
-        points = f"{100 * (user.after - user.before):+.1f}"
-        cells = (str(user.examples), ACCURACY.text(user.before), ACCURACY.text(user.after), points)
-        table.add_row(escape(user.user), *cells, *own)
+        table.add_row(escape(user.user), str(user.examples), *_before_and_after(user.before, user.after, user.alone))
     return table
 
 
-def _table(first: str, *headings: str) -> Table:
-    table = Table(box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False)
-    table.add_column(first, no_wrap=True)
-    for heading in headings:
-        table.add_column(heading, justify="right")
+def _users_table(summary: UserSummary, *headings: str) -> Table:
+    """Return an empty table with these first columns, and those of ``_before_and_after``."""
+    alone = ["alone"] * (summary.alone is not None)
+    table = ruled_table((*headings, "base", f"round {summary.round}", "points", *alone), pad_edge=False)
+    table.columns[0].no_wrap = True
     return table
+
+
+def _before_and_after(before: float, after: float, alone: float | None) -> list[str]:
+    cells = [ACCURACY.text(before), ACCURACY.text(after), f"{100 * (after - before):+.1f}"]
+    return cells if alone is None else [*cells, ACCURACY.text(alone)]
 
 
 def users_caption(summary: UserSummary) -> str:

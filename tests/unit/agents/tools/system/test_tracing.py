@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from fedbus.agents.tools.system.settings import TraceSettings
-from fedbus.agents.tools.system.tracing import SENDER, check_tracing
+from fedbus.agents.tools.system.settings import TRACE_SENDER, TraceSettings
+from fedbus.agents.tools.system.tracing import check_tracing
 from fedbus.bus.process.installation import PackageMissingError, install_command
 
 BASE, TRACES = "OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"
@@ -20,7 +20,7 @@ def _nothing_set(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_no_package_is_needed_without_a_collector(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, SENDER, None)
+    monkeypatch.setitem(sys.modules, TRACE_SENDER, None)
     monkeypatch.setenv(BASE, "")
     monkeypatch.setenv(TRACES, "")
     assert not check_tracing()
@@ -32,7 +32,7 @@ def test_the_error_for_a_missing_exporter_package_names_the_extra_to_install(
 ) -> None:
     monkeypatch.setenv(name, "http://127.0.0.1:4318")
     assert check_tracing()
-    monkeypatch.setitem(sys.modules, SENDER, None)
+    monkeypatch.setitem(sys.modules, TRACE_SENDER, None)
     with pytest.raises(PackageMissingError) as caught:
         check_tracing()
     assert caught.value.hint == install_command("fedbus[otel]")
