@@ -28,7 +28,7 @@ from rich.console import Console
 from rich.terminal_theme import SVG_EXPORT_THEME
 from rich.text import Text
 
-from fedbus.agents.tools.cli.live_render import HOLD, SHOW
+from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW
 from fedbus.agents.tools.system.chromium import find_chromium
 
 FOLDER = Path(__file__).resolve().parent / "pictures"

@@ -15,21 +15,14 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.run_control.data_models import DataModels
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame
-from fedbus.agents.tools.analysis.text_tables import (
-    as_html,
-    as_latex,
-    as_markdown,
-)
+from fedbus.agents.tools.analysis.text_tables import as_html, as_latex, as_markdown
 from fedbus.agents.tools.experiments import comparison as comparisons
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds
 from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, simulate_runs
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_tables
-from fedbus.agents.tools.experiments.scores import (
-    Measure,
-    choose_measure,
-)
+from fedbus.agents.tools.experiments.scores import Measure, choose_measure
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of
 from fedbus.bus.process.files import temporary_folder

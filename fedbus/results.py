@@ -14,7 +14,7 @@ from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
-from fedbus.agents.tools.analysis.report.table import best_in_words, model_rows
+from fedbus.agents.tools.analysis.report.text import best_in_words, model_rows
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored

@@ -15,11 +15,18 @@ from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
 from fedbus.agents.tools.analysis.tables import RoundRow, as_csv, round_rows, table_of
-from fedbus.agents.tools.exports import run_follower
-from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, ExportUnknownError, exporter, settings
-from fedbus.agents.tools.exports.failures import TrackerRefusedError, TrackerUnavailableError
+from fedbus.agents.tools.exports import exporter as exporter_module
+from fedbus.agents.tools.exports.exporter import (
+    EXPORT_TARGETS,
+    Exporter,
+    ExportUnknownError,
+    export_run,
+    export_runs,
+    exporter,
+    settings,
+)
 from fedbus.agents.tools.exports.otel import CollectorError
-from fedbus.agents.tools.exports.run_follower import export_run, export_runs
+from fedbus.agents.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import PackageMissingError, install_command
@@ -93,7 +100,7 @@ async def test_an_interrupted_export_is_closed(
         return []
 
     # The export looks for rounds as soon as the exporter has begun.
-    monkeypatch.setattr(run_follower, "settled", no_rounds)
+    monkeypatch.setattr(exporter_module, "settled", no_rounds)
     exporting = asyncio.create_task(export_run(bus, unique_run, fake))
     async with asyncio.timeout(30):
         await has_begun.wait()
@@ -118,7 +125,7 @@ class FailingExporter(FakeExporter):
 async def test_a_tracker_that_is_unavailable_for_a_while_gets_each_round_once(
     bus: Bus, events: list[Payload], unique_run: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(run_follower, "RETRY_S", 0.01)
+    monkeypatch.setattr(exporter_module, "RETRY_S", 0.01)
     for event in events:
         await bus.publish(event)
     failing = FailingExporter(*[TrackerUnavailableError("it does not answer")] * 3)
@@ -131,7 +138,7 @@ async def test_a_tracker_that_is_unavailable_for_a_while_gets_each_round_once(
 async def test_a_tracker_that_stays_unavailable_ends_the_export(
     bus: Bus, events: list[Payload], unique_run: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(run_follower, "UNREACHABLE_S", 0.0)
+    monkeypatch.setattr(exporter_module, "UNREACHABLE_S", 0.0)
     for event in events:
         await bus.publish(event)
     with pytest.raises(TrackerUnavailableError):
@@ -210,7 +217,7 @@ async def test_mlflow_has_one_run_with_each_metric_once(
 async def test_a_collector_that_rejects_spans_at_first_gets_each_trace_once(
     bus: Bus, events: list[Payload], unique_run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(run_follower, "RETRY_S", 0.01)
+    monkeypatch.setattr(exporter_module, "RETRY_S", 0.01)
     with collecting() as collector:
         monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url)
         collector.refuses = True

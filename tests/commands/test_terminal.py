@@ -14,7 +14,7 @@ import termios
 
 import pytest
 
-from fedbus.agents.tools.cli.live_render import HOLD, SHOW
+from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW
 from tests.commands.conftest import Shell
 
 WIDTH, HEIGHT = 60, 15

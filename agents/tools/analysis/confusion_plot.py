@@ -12,8 +12,8 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from numpy.typing import NDArray
 
-from fedbus.agents.tools.analysis.report.classes import most_frequent, shown_name
-from fedbus.agents.tools.analysis.report.model import Confusion
+from fedbus.agents.tools.analysis.report.build import Confusion
+from fedbus.agents.tools.analysis.report.text import most_frequent, shown_name
 from fedbus.data.plot_text import drawable, without_glyph_warnings
 
 INK = "#1f2733"

@@ -17,7 +17,7 @@ from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.tools.analysis.compare import Comparison, compare
 from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
 from fedbus.agents.tools.analysis.load_exported_model import open_exported
-from fedbus.agents.tools.analysis.report.model import Confusion
+from fedbus.agents.tools.analysis.report.build import Confusion
 from fedbus.artifacts.exported.inference import InferenceModel
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts

@@ -15,7 +15,7 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.agents.tools.cli.aliases import AliasCommand
+from fedbus.agents.tools.cli.command_groups import AliasCommand
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.artifacts.errors import ExportError

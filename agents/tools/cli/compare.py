@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show
-from fedbus.agents.tools.cli.long_running import INTERRUPTED
+from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.run_options import fit_to_data, with_counts
 from fedbus.agents.tools.cli.sweep import measure_of

@@ -10,7 +10,7 @@ import typer
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show
-from fedbus.agents.tools.cli.long_running import INTERRUPTED
+from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_options import ConfigFile, run_of_command

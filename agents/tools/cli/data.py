@@ -10,7 +10,7 @@ import typer
 
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.tools.cli import data_prepare, labels
-from fedbus.agents.tools.cli.aliases import AliasCommand, AliasGroup
+from fedbus.agents.tools.cli.command_groups import AliasCommand, AliasGroup
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import SHOWN, print_line
 from fedbus.agents.tools.cli.progress_bar import progress_bar

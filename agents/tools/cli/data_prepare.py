@@ -9,12 +9,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.data_preparation import (
-    Preparation,
-    prepare_data,
-    prepare_sources,
-    write_parts,
-)
+from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data, prepare_sources, write_parts
 from fedbus.agents.runtime.run_control.image_format import PHOTO_SIZE
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import (

@@ -35,18 +35,16 @@ from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.cli.console import console, errors, print_notice
 from fedbus.agents.tools.cli.demo_data import is_prepared, label_held_out, prepare_source
 from fedbus.agents.tools.cli.expected_time import expected_first_round
-from fedbus.agents.tools.cli.long_running import INTERRUPTED, Threads, until_interrupted
+from fedbus.agents.tools.cli.interruption import INTERRUPTED, Threads, until_interrupted
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.progress_bar import busy_with
 from fedbus.agents.tools.cli.report import make_report
-from fedbus.agents.tools.cli.run_display import run_display
 from fedbus.agents.tools.cli.run_options import check_labeller, fit_to_data, run_of_settings
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.serve import given_clients
-from fedbus.agents.tools.cli.stall_diagnosis import stall_diagnosis
-from fedbus.agents.tools.cli.started_clients import StartedClients
+from fedbus.agents.tools.cli.stall_diagnosis import StartedClients, stall_diagnosis
 from fedbus.agents.tools.cli.unfinished_demo import DATA, STATE, demo_folder
-from fedbus.agents.tools.cli.watch import follow_to_the_end
+from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import running_system

@@ -22,7 +22,7 @@ from fedbus.agents.tools.cli.data_messages import (
     print_summary,
     progress_of_steps,
 )
-from fedbus.agents.tools.cli.long_running import INTERRUPTED, until_interrupted
+from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.data.dataset import HELD_OUT, JOURNAL_NAME, MANIFEST_NAME, USERS, load_dataset
 from fedbus.data.errors import PreparationError

@@ -16,9 +16,8 @@ from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.long_running import INTERRUPTED, until_interrupted
-from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, exporter, settled
-from fedbus.agents.tools.exports.run_follower import export_run, export_runs
+from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
+from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, export_run, export_runs, exporter, settled
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import NoStreamsError

@@ -242,7 +242,7 @@ async def _run(
     dataset: Dataset, classes: Sequence[str], spec: LabellingSpec, settings: LabellerSettings, *, dry_run: bool
 ) -> LabelFile | None:
     from fedbus.agents.labeller.label_images import estimate_images, label_images
-    from fedbus.agents.tools.cli.long_running import INTERRUPTED, until_interrupted
+    from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 
     total = len(dataset)
     if spec.provider == "openai":

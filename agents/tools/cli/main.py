@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
+from fedbus.agents.tools.cli.command_groups import lazy
 from fedbus.agents.tools.cli.console import errors, escape_unprintable
-from fedbus.agents.tools.cli.lazy import lazy
 from fedbus.bus.errors import FedbusError
 
 COMMANDS = {
@@ -37,7 +37,7 @@ COMMANDS = {
         "record": "fedbus.agents.tools.cli.record:record",
         "replay": "fedbus.agents.tools.cli.replay:replay",
         "report": "fedbus.agents.tools.cli.report:report",
-        "users": "fedbus.agents.tools.cli.users:users",
+        "users": "fedbus.agents.tools.cli.report:users",
         "profile": "fedbus.agents.tools.cli.profile:profile",
         "export": "fedbus.agents.tools.cli.export:export",
         "verify": "fedbus.agents.tools.cli.maintenance:verify",
@@ -52,7 +52,7 @@ COMMANDS = {
         "doctor": "fedbus.agents.tools.cli.doctor:doctor",
         "token": "fedbus.agents.tools.cli.token:app",
         "nats-config": "fedbus.agents.tools.cli.nats_config:nats_config",
-        "streams": "fedbus.agents.tools.cli.streams:streams",
+        "streams": "fedbus.agents.tools.cli.nats_config:streams",
         "dlq": "fedbus.agents.tools.cli.dlq:app",
         "gc": "fedbus.agents.tools.cli.maintenance:gc",
     },

@@ -1,7 +1,8 @@
-"""``fedbus report``: write the report of a run."""
+"""``fedbus report`` writes the report of a run. ``fedbus users`` measures its accuracy for each user."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path
@@ -12,9 +13,11 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, user_results
+from fedbus.agents.core.views.user_summary import summary_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
     build_report,
+    lowest_users_table,
     majority_baseline,
     read_details,
     recorded_to_view,
@@ -25,11 +28,15 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
     write_report,
 )
+from fedbus.agents.tools.analysis.tables import as_csv, results_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
+from fedbus.bus.process.files import check_output, write_atomically
 
 
 @asynchronous
@@ -126,3 +133,54 @@ def depends_on_timing(view: RunView) -> str:
         f"{number_of(early, 'rounds')} closed before all updates were in: the first ones counted, so the same seed may "
         f"give another model{'' if is_asynchronous else ' (--quorum 1 waits for all)'}"
     )
+
+
+def users(
+    run: RunOrRecording,
+    alone: Annotated[
+        bool,
+        typer.Option(
+            "--alone",
+            help="Also train a model on the examples of each user alone, as often as the user took part in the run. "
+            "This takes about as long as the run.",
+        ),
+    ] = False,
+    out: Annotated[
+        Path | None, typer.Option("-o", "--out", help="CSV file to write, with a row for each user.")
+    ] = None,
+    workers: Annotated[
+        int | None,
+        typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
+    ] = None,
+) -> None:
+    """Show the accuracy for each user before and after a run: means, spread, and the worst tenth of the users."""
+    if out is not None:
+        check_output(out, "user,examples,before,after")
+        out.parent.mkdir(parents=True, exist_ok=True)
+    results = asyncio.run(_measure(run, alone, workers))
+    summary = summary_of(results)
+    console.print(users_table(summary))
+    console.print(users_caption(summary), soft_wrap=True)
+    console.print(lowest_users_table(summary))
+    if out is not None:
+        write_atomically(out, as_csv(results_table(results)).encode(), durable=False)
+        console.print(str(out), soft_wrap=True)
+
+
+async def _measure(run: str, alone: bool, workers: int | None) -> UserResults:
+    # Imported here, because the engines load slowly, and fedbus --help imports this module.
+    from fedbus.agents.runtime.machine import available_cores
+    from fedbus.agents.tools.analysis.users import measure_users, results_from_events
+
+    async with opened_run(run, command="users") as source:
+        events = await events_so_far(source.bus, source.started.run)
+        try:
+            with progress_bar("users") as progress:
+                return await measure_users(
+                    source.bus, events, alone=alone, workers=workers or available_cores(), progress=progress
+                )
+        except ObjectMissingError:
+            if alone:
+                raise
+            # Without the examples, the newest model cannot predict them, but the clients' predictions are known.
+            return await results_from_events(source.bus, events)

@@ -17,10 +17,9 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import DEFAULT_STORE, InstanceInfo, misleading_variables, shared_connection
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.console import console, print_notice
+from fedbus.agents.tools.cli.interruption import Threads, until_interrupted
 from fedbus.agents.tools.cli.local_instance import Store
-from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
-from fedbus.agents.tools.cli.stalled_runs import report_stalled_runs
-from fedbus.agents.tools.cli.started_clients import StartedClients
+from fedbus.agents.tools.cli.stall_diagnosis import StartedClients, report_stalled_runs
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import ClientMix, ClientMixError, parse_clients

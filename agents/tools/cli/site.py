@@ -19,12 +19,12 @@ from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.settings import SiteSettings, variable
-from fedbus.agents.tools.cli.aliases import AliasCommand
+from fedbus.agents.tools.cli.command_groups import AliasCommand
 from fedbus.agents.tools.cli.console import console, print_notice
-from fedbus.agents.tools.cli.long_running import Threads, until_interrupted
+from fedbus.agents.tools.cli.interruption import Threads, until_interrupted
 from fedbus.agents.tools.cli.options import option_of
 from fedbus.agents.tools.cli.serve import DashboardPort, given_clients
-from fedbus.agents.tools.cli.started_clients import StartedClients
+from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import System

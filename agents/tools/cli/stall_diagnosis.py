@@ -1,29 +1,40 @@
-"""Find out why a run does not advance: a missing agent or client, delayed labels, or a first round not started."""
+"""Find out why a run does not advance: a missing agent or client, delayed labels, or a first round not started.
+
+``StallDiagnosis`` examines one run, ``report_stalled_runs`` all open runs of ``fedbus up``, and ``StartedClients`` the
+logs of the clients that a command has started.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
+import logging
+import os
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedbus.agents.client.address import TRYING_AGAIN
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.events import Heartbeat, Progress
+from fedbus.agents.core.schemas.events import Heartbeat, Progress, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import CLIENTS, OUTDATED, delays_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, site_of
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.cli.console import print_notice
 from fedbus.agents.tools.system import AGENTS
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import GATEWAY, SITE
-from fedbus.bus.schemas.subjects import events_of
+from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.bus.stream.live_reader import LiveReader
 
 QUIET_S = 3 * HEARTBEAT_S
@@ -41,6 +52,18 @@ WORK = {
 }
 """The job of each agent, for the message that it is missing."""
 NO_CLIENT = "no client is connected; start one: fedbus client --native 1, or open the dashboard: fedbus dashboard"
+OPEN_RUNS_POLL_S = 1.0
+"""Seconds between two checks whether the runs advance."""
+MAX_RUNS = 10
+"""Maximum number of open runs to diagnose, because each diagnosis reads all events of its run. The oldest runs are left
+out."""
+log = logging.getLogger(__name__)
+LOG_POLL_S = 1.0
+"""Seconds between two looks at the logs."""
+REPORT_AFTER_S = 4.0
+"""Seconds after which a client that cannot join is reported. A restarting gateway is usually back sooner."""
+TAIL_BYTES = 4096
+"""Bytes read from the end of a log to find its last line, which has a few hundred."""
 
 
 def awaited(view: RunView) -> tuple[str, ...]:
@@ -66,7 +89,7 @@ def awaited(view: RunView) -> tuple[str, ...]:
             return ("dispatcher",)
 
 
-def waits_for_its_first_round(view: RunView) -> bool:
+def _waits_for_its_first_round(view: RunView) -> bool:
     """Return whether all examples are labelled and no round has been requested yet."""
     return view.started is not None and view.finished is None and not view.rounds and not awaited(view)
 
@@ -179,7 +202,7 @@ class StallDiagnosis:
 
     async def missing(self) -> list[str]:
         """Return what the run is waiting for, a line for each agent or reason, with a command if one helps."""
-        if waits_for_its_first_round(self.view):
+        if _waits_for_its_first_round(self.view):
             return [f"no round was started; start the first: fedbus round start {self.view.run}"]
         roles = awaited(self.view)
         missing = [role for role in roles if not self.present(role)]
@@ -275,3 +298,143 @@ async def report_if_not_started(bus: Bus, run: str) -> None:
 
     async with stall_diagnosis(bus, view) as diagnosis, bus.follow(events_of(run)) as items, background(fold(items)):
         await diagnosis.report_if_not_started()
+
+
+class _StalledRuns:
+    """Find out why open runs do not advance. ``diagnosis`` counts the progress of every run."""
+
+    def __init__(self, bus: Bus, diagnosis: StallDiagnosis) -> None:
+        self._bus, self._diagnosis = bus, diagnosis
+        self._shown_delays: list[str] = []
+        self._update_delays_at = 0.0
+        self._open: dict[str, None] = {}
+
+    async def follow(self) -> None:
+        """Keep the list of open runs up to date, until cancelled."""
+        async with self._bus.follow([events_of_type(event.TYPE) for event in (RunStarted, RunFinished)]) as items:
+            async for item in items:
+                if isinstance(item, Stored) and isinstance(data := item.event.data, RunStarted | RunFinished):
+                    if isinstance(data, RunStarted):
+                        self._open[data.run] = None
+                    else:
+                        self._open.pop(data.run, None)
+
+    async def report_stalls(self, report: Callable[[str], None]) -> None:
+        """Report delayed labelling at once, and other reasons after some seconds without activity, until cancelled.
+
+        Activity is any event on the bus, or progress of a client. A reason is reported again only after it has
+        disappeared.
+        """
+        missing: list[str] = []
+        examine_at, reported = 0.0, set[str]()
+        while True:
+            await asyncio.sleep(OPEN_RUNS_POLL_S)
+            if not self._open or self._diagnosis.quiet_s(await self._bus.last_sequence()) < QUIET_S:
+                missing, examine_at = [], 0.0
+            elif time.monotonic() >= examine_at:
+                missing = [line for run in list(self._open)[-MAX_RUNS:] for line in await self._missing(run)]
+                examine_at = time.monotonic() + REPORT_S
+            lines = [*self._delays(), *missing]
+            for line in lines:
+                if line not in reported:
+                    report(line)
+            reported = set(lines)
+
+    def _delays(self) -> list[str]:
+        """Return why labelling is delayed.
+
+        The texts may contain a countdown, so they are renewed only every ``REPORT_S`` seconds.
+        """
+        delays, now = self._diagnosis.heartbeats.delays(), time.monotonic()
+        if not delays or not self._shown_delays or now >= self._update_delays_at:
+            self._shown_delays, self._update_delays_at = delays, now + REPORT_S
+        return self._shown_delays
+
+    async def _missing(self, run: str) -> list[str]:
+        view = RunView.of(await events_so_far(self._bus, run))
+        if not awaited(view):
+            # The run is finished, or its operator has not started the first round.
+            return []
+        self._diagnosis.view = view
+        # Leave out delayed labelling, which is reported separately.
+        delays = self._diagnosis.heartbeats.delays(run)
+        return [f"{run}: {line}" for line in await self._diagnosis.missing() if line not in delays]
+
+
+async def report_stalled_runs(settings: BusSettings, no_client: str, logs: Path, report: Callable[[str], None]) -> None:
+    """Report why open runs do not advance, until cancelled. After a ``FedbusError``, log it and connect again."""
+    while True:
+        try:
+            async with (
+                Bus.connect(settings, name="up") as bus,
+                stall_diagnosis(bus, RunView(""), no_client, logs) as diagnosis,
+            ):
+                stalled = _StalledRuns(bus, diagnosis)
+                async with background(stalled.follow()):
+                    await stalled.report_stalls(report)
+        except FedbusError as error:
+            log.warning("cannot check the open runs: %s", error.message)
+            await asyncio.sleep(REPORT_S)
+
+
+class StartedClients:
+    """The clients that this process started. Each writes a log in the folder ``logs``.
+
+    ``none_started`` is reported if no client is connected and ``mix`` is empty.
+    """
+
+    def __init__(self, mix: ClientMix, logs: Path, *, none_started: str = NO_CLIENT) -> None:
+        self._none_started = none_started
+        self._mix = mix
+        self._logs = logs
+        self._started_at = time.time()
+
+    @property
+    def none_joined(self) -> str:
+        """The line to report if no client is connected."""
+        if self._mix == ClientMix():
+            return self._none_started
+        return f"no client has joined yet; waiting for {self._mix}, with logs in {self._logs}"
+
+    def failing(self) -> dict[str, str]:
+        """Return the native clients that cannot join the gateway now, each with the reason in its log."""
+        names = (f"native-{number}" for number in range(1, self._mix.native + 1))
+        return {name: reason for name in names if (reason := self._reason(self._logs / f"{name}.log"))}
+
+    def _reason(self, log: Path) -> str:
+        with contextlib.suppress(OSError), log.open("rb") as file:
+            # Ignore a log that was last written before this start.
+            if os.fstat(file.fileno()).st_mtime >= self._started_at:
+                file.seek(max(0, file.seek(0, os.SEEK_END) - TAIL_BYTES))
+                return reason_in(file.read().decode(errors="replace"))
+        return ""
+
+    async def report_failures(self, report: Callable[[str], None]) -> None:
+        """Report clients that cannot join for ``REPORT_AFTER_S`` seconds, once for each reason, until cancelled."""
+        since: dict[str, float] = {}
+        reported: set[str] = set()
+        while True:
+            await asyncio.sleep(LOG_POLL_S)
+            failing, now = self.failing(), time.monotonic()
+            since = {name: since.get(name, now) for name in failing}
+            if not failing:
+                reported.clear()
+            for name, reason in failing.items():
+                if now - since[name] >= REPORT_AFTER_S and reason not in reported:
+                    reported.add(reason)
+                    report(f"{name}: {reason}")
+
+
+def reason_in(log: str) -> str:
+    """Return why a client cannot join its gateway, or an empty string if it can.
+
+    As long as a client cannot join, the last line of its log ends with ``TRYING_AGAIN``.
+    """
+    lines = log.splitlines()
+    line = lines[-1] if lines else ""
+    if line.startswith("{"):
+        with contextlib.suppress(ValueError):
+            line = str(json.loads(line).get("message", ""))
+    if not line.endswith(TRYING_AGAIN):
+        return ""
+    return line.rpartition("WARNING: ")[2].removesuffix(TRYING_AGAIN)

@@ -11,19 +11,13 @@ import typer
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.runtime.run_control.data_models import DataModels
-from fedbus.agents.tools.analysis.text_tables import (
-    ruled_table,
-)
+from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show
-from fedbus.agents.tools.cli.long_running import INTERRUPTED
+from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, check_tables, text_table, write_tables
-from fedbus.agents.tools.experiments.scores import (
-    MEASURES,
-    Measure,
-    choose_measure,
-)
+from fedbus.agents.tools.experiments.scores import MEASURES, Measure, choose_measure
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.agents.tools.experiments.state_file import StateWriter
 from fedbus.agents.tools.experiments.sweep_file import Sweep, read_sweep_file

@@ -1,12 +1,15 @@
-"""Lay out live displays: divide a terminal's lines between tables, and format bars, charts and columns."""
+"""Draw live displays: divide a terminal's lines between tables, and format bars, charts and columns."""
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
 from rich.console import Console, ConsoleOptions, RenderableType
+from rich.live import Live
 from rich.segment import Segment
 
 T = TypeVar("T")
@@ -15,6 +18,12 @@ SPACED_HEIGHT = 14
 """Height, in lines, from which empty lines separate the tables of a display."""
 LEVELS, PLAIN_LEVELS = "▁▂▃▄▅▆▇█", "_.-=*#"
 """Characters of a chart, and those for a terminal without block characters."""
+REFRESH_S = 0.25
+"""Seconds between two frames."""
+PAUSE_FACTOR = 10
+"""Pause at least this many times as long as a frame took to draw, so that drawing takes at most a tenth of a CPU."""
+HOLD, SHOW = "\x1b[?2026h", "\x1b[?2026l"
+"""Begin and end of a synchronised update. Terminals that support it do not flicker, and others ignore it."""
 
 
 @dataclass(frozen=True)
@@ -174,3 +183,20 @@ def rate(count: int, seconds: float, unit: str) -> str:
     """Format a rate per second, or per minute if it is below one per second."""
     per_second = count / max(seconds, 1.0)
     return f"{per_second:.3g} {unit}/s" if per_second >= 1 or not count else f"{60 * per_second:.3g} {unit}/min"
+
+
+async def keep_drawing(live: Live, picture: Callable[[int], RenderableType]) -> None:
+    """Draw ``picture`` again and again until cancelled. It is called with the number of lines that fit."""
+    console = live.console
+    width = console.width
+    while True:
+        began = time.monotonic()
+        if console.width < width:
+            # A narrower terminal has wrapped the lines of the last frame, so rich cannot find where it began.
+            console.clear()
+        width = console.width
+        console.file.write(HOLD)
+        live.update(picture(console.height - 1), refresh=True)
+        console.file.write(SHOW)
+        console.file.flush()
+        await asyncio.sleep(max(REFRESH_S, PAUSE_FACTOR * (time.monotonic() - began)))

@@ -1,22 +1,43 @@
-"""``fedbus watch``: follow a run live, as a display or as JSON lines."""
+"""``fedbus watch``: follow a run as a live display in a terminal, and elsewhere as lines of text or JSON."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
+from rich.live import Live
 
 from fedbus.agents.core.schemas.events import Progress, RunFinished
+from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.cli.bus_commands import RunArgument, asynchronous, connected
-from fedbus.agents.tools.cli.run_display import RunDisplay, run_display
+from fedbus.agents.tools.cli.console import console, print_notice
+from fedbus.agents.tools.cli.event_lines import detailed_line, log_line, progress_line
 from fedbus.agents.tools.cli.stall_diagnosis import stall_diagnosis
+from fedbus.agents.tools.cli.terminal_layout import keep_drawing
+from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
+
+LATEST = 50
+"""Maximum number of lines about the latest events that a live display keeps. Few terminals have space for more."""
+FINAL_LINES = 60
+"""Lines that the last frame of a finished run may have even if the terminal has fewer. This frame may scroll,
+because it is not redrawn."""
+LOG_CHECK_S = 0.5
+"""Seconds between two checks whether a log needs a line about the progress."""
+SHORTEST_SILENCE_S, LONGEST_SILENCE_S = 8.0, 60.0
+"""Seconds without a line after which a log gets one about the progress: while the run goes on, and once it
+has stood still for minutes."""
 
 
 @asynchronous
@@ -91,3 +112,87 @@ async def follow_to_the_end(bus: Bus, run: str, display: RunDisplay) -> RunFinis
             if finished is not None and caught_up.is_set():
                 return finished
     raise AssertionError("a live subscription has no end")
+
+
+class RunDisplay:
+    """Show one run from its events, which the caller adds in order.
+
+    Without ``live``, lines are printed. Events up to the stream sequence ``since`` get no line.
+    """
+
+    def __init__(self, run: str, *, since: int = 0, live: Live | None = None) -> None:
+        self.view = RunView(run)
+        self._since = since
+        self._live = live
+        self._latest = deque[str](maxlen=LATEST)
+        self._missing: Sequence[str] = ()
+        self._printed = set[str]()
+        self._printed_at = self._news_at = time.monotonic()
+
+    def add_event(self, stored: Stored) -> None:
+        """Apply the run's next event, and show its line."""
+        self._news_at = time.monotonic()
+        if not self.view.fold(stored) or stored.sequence <= self._since:
+            return
+        line = log_line(stored, self.view) if self._live is None else detailed_line(stored, self.view)
+        if line is None:
+            return
+        self._print(stored.time, line)
+
+    def _print(self, at: datetime, line: str) -> None:
+        timed = f"{at.astimezone():%H:%M:%S}  {line}"
+        if self._live is None:
+            console.print(timed, soft_wrap=True)
+            self._printed_at = time.monotonic()
+        else:
+            self._latest.append(timed)
+
+    def add_progress(self, progress: Progress) -> None:
+        """Apply a client's progress. A log mentions it before the first update of a round."""
+        self._news_at = time.monotonic()
+        self.view.note(progress)
+
+    def show_missing(self, lines: Sequence[str]) -> None:
+        """Show what the run is waiting for until the next call. Without a terminal, print each line once."""
+        self._missing = lines
+        if self._live is None:
+            for line in lines:
+                if line not in self._printed:
+                    self._printed.add(line)
+                    print_notice(line)
+
+    async def refresh(self) -> None:
+        """Redraw a live display until cancelled. Without one, print the progress whenever no line came for a while."""
+        if self._live is not None:
+            await keep_drawing(self._live, self.picture)
+        while True:
+            await asyncio.sleep(LOG_CHECK_S)
+            now = time.monotonic()
+            if now - self._printed_at >= longest_silence(now - self._news_at):
+                self._print(datetime.now(UTC), progress_line(self.view, datetime.now(UTC)))
+
+    def picture(self, height: int) -> RunPicture:
+        """Return the frame to draw now, with at most ``height`` lines."""
+        if self.view.finished is not None:
+            return RunPicture(self.view, datetime.now(UTC), height)
+        return RunPicture(self.view, datetime.now(UTC), height, tuple(self._latest), self._missing)
+
+
+def longest_silence(still_s: float) -> float:
+    """Return after how many seconds a log needs another line if the run has had no news for ``still_s`` seconds."""
+    return min(LONGEST_SILENCE_S, max(SHORTEST_SILENCE_S, still_s / 5))
+
+
+@contextlib.contextmanager
+def run_display(run: str, *, since: int = 0, stays: bool = True) -> Iterator[RunDisplay]:
+    """Display a run on standard output. The last frame is erased at the end of the block unless it ``stays``."""
+    if not console.is_interactive:
+        yield RunDisplay(run, since=since)
+        return
+    with Live(console=console, auto_refresh=False, transient=not stays) as live:
+        display = RunDisplay(run, since=since, live=live)
+        try:
+            yield display
+        finally:
+            lines = console.height - 1
+            live.update(display.picture(max(lines, FINAL_LINES) if stays and display.view.finished else lines))

@@ -16,10 +16,9 @@ from fedbus.agents.core.views.metric import Metric, metric_of
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report.table import BEST
+from fedbus.agents.tools.analysis.report.text import BEST
 from fedbus.agents.tools.cli.console import one_line
-from fedbus.agents.tools.cli.event_lines import attack_text, kind_of, marked_user, things_in
-from fedbus.agents.tools.cli.run_progress import newest_round, waits_for
+from fedbus.agents.tools.cli.event_lines import attack_text, kind_of, marked_user, newest_round, things_in, waits_for
 from fedbus.agents.tools.cli.terminal_layout import (
     Listing,
     bar,

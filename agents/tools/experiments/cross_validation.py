@@ -16,12 +16,7 @@ from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.tables import ResultTable
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, checked_run
-from fedbus.agents.tools.experiments.scores import (
-    RunScores,
-    Spread,
-    common_metric,
-    spread_of,
-)
+from fedbus.agents.tools.experiments.scores import RunScores, Spread, common_metric, spread_of
 from fedbus.artifacts.model_input import quantity_of
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset

@@ -22,7 +22,7 @@ from pathlib import Path
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.data_models import with_setting_names
-from fedbus.agents.tools.analysis.report.table import duration
+from fedbus.agents.tools.analysis.report.text import duration
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.experiments.child_processes import END_S, end_child, start_child
 from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
@@ -35,6 +35,10 @@ from fedbus.bus.schemas.envelope import Stored
 
 STOP_CHECK_S = 0.2
 """Seconds between checks whether to stop, so that Ctrl-C seems immediate."""
+MARGIN = 1.25
+"""Factor for the measured memory of a run, because its log grows with each round."""
+_AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
+_FILE_CACHE = re.compile(r"^(?:in)?active_file (\d+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -289,12 +293,6 @@ def _memory(workers: int) -> int:
     return used * (1 + workers if workers > 1 else 1)
 
 
-MARGIN = 1.25
-"""Factor for the measured memory of a run, because its log grows with each round."""
-_AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
-_FILE_CACHE = re.compile(r"^(?:in)?active_file (\d+)$", re.MULTILINE)
-
-
 def available_memory(proc: Path = Path("/proc/meminfo"), group: Path = Path("/sys/fs/cgroup")) -> int | None:
     """Return the bytes that this process and its children may still use, or None if the system does not tell.
 
@@ -324,7 +322,7 @@ def runs_that_fit(available: int | None, largest: int) -> int | None:
 
 
 @dataclass
-class RunProgress:
+class _RunProgress:
     """How far a run is. ``score`` is the accuracy or R² of its latest model."""
 
     run: PlannedRun
@@ -344,7 +342,7 @@ class ExperimentProgress:
     """
 
     runs: Sequence[PlannedRun]
-    running: dict[str, RunProgress] = field(default_factory=dict)
+    running: dict[str, _RunProgress] = field(default_factory=dict)
     reused: int = 0
     scores: dict[str, RunScores] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
@@ -376,9 +374,9 @@ class ExperimentProgress:
         digest = step.run.digest
         match step:
             case RunBegan():
-                self.running[digest] = RunProgress(step.run)
+                self.running[digest] = _RunProgress(step.run)
             case RunAdvanced():
-                self.running[digest] = RunProgress(step.run, step.round, step.score)
+                self.running[digest] = _RunProgress(step.run, step.round, step.score)
             case RunDone():
                 work = _work_of(step.run)
                 self._left -= work

@@ -14,10 +14,7 @@ from statistics import NormalDist
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.metric import Metric
-from fedbus.agents.tools.experiments.scores import (
-    Measure,
-    metric_for,
-)
+from fedbus.agents.tools.experiments.scores import Measure, metric_for
 
 CONFIDENCE = 0.95
 """Probability that the interval of a comparison contains the true difference."""
@@ -29,6 +26,14 @@ MANY = 200
 """Degrees of freedom above which an expansion is exact to six digits."""
 MAX_PAIRS = 1_000_000
 """Largest number of pairs that is suggested. More simulations would take too long."""
+MIN_PAIRS = 3
+"""Pairs from which an interval is given. With two, it would be more than ten times as wide as the difference."""
+DETECT = {"points": 0.005, "value": 0.01}
+"""Difference that a larger comparison should show, if this one shows none: half a percentage point, or 0.01."""
+ROUNDING = 1e-12
+"""Means below this are 0: float64 numbers up to 1 have rounding errors of about 1e-16 each."""
+MOST_DIGITS = 9
+"""Decimal places for a column with very small differences."""
 
 
 def _central_probability(t: float, freedom: int) -> float:
@@ -98,16 +103,6 @@ def pairs_to_detect(difference: float, deviation: float) -> int | None:
         middle = (low + high) // 2
         low, high = (middle, high) if detectable(deviation, middle) > difference else (low, middle)
     return high
-
-
-MIN_PAIRS = 3
-"""Pairs from which an interval is given. With two, it would be more than ten times as wide as the difference."""
-DETECT = {"points": 0.005, "value": 0.01}
-"""Difference that a larger comparison should show, if this one shows none: half a percentage point, or 0.01."""
-ROUNDING = 1e-12
-"""Means below this are 0: float64 numbers up to 1 have rounding errors of about 1e-16 each."""
-MOST_DIGITS = 9
-"""Decimal places for a column with very small differences."""
 
 
 @dataclass(frozen=True)

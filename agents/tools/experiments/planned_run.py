@@ -40,6 +40,11 @@ STARTS_AT = datetime(2026, 1, 1, tzinfo=UTC)
 RESULTS = 1
 """Increase this number with a change to fedbus after which the same settings give other results, such as a corrected
 attack or training step. Experiments then simulate all runs again. They notice changes of strategies by themselves."""
+_INSTALLED = {"site-packages", "dist-packages"}
+"""Folders of installed packages. Their modules count only for strategies of the same package."""
+_NOT_OWN = {"fedbus", *sys.stdlib_module_names}
+_IMPORTED: dict[str, tuple[object, str]] = {}
+"""For each imported module of the user, the ``__spec__`` that it was loaded with, and the SHA-256 of its source."""
 
 
 @dataclass(frozen=True)
@@ -161,13 +166,6 @@ def _digest_of_file(path: Path) -> str:
 @functools.lru_cache(maxsize=256)
 def _cached_digest(path: Path, changed_ns: int, size: int) -> str:
     return sha256_of(path)
-
-
-_INSTALLED = {"site-packages", "dist-packages"}
-"""Folders of installed packages. Their modules count only for strategies of the same package."""
-_NOT_OWN = {"fedbus", *sys.stdlib_module_names}
-_IMPORTED: dict[str, tuple[object, str]] = {}
-"""For each imported module of the user, the ``__spec__`` that it was loaded with, and the SHA-256 of its source."""
 
 
 def _code_of(strategy: type[AnyStrategy]) -> dict[str, str]:

@@ -11,12 +11,7 @@ from typing import Any
 
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
-from fedbus.agents.tools.analysis.text_tables import (
-    NONE,
-    TextTable,
-    as_latex,
-    as_markdown,
-)
+from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
 from fedbus.agents.tools.experiments.grid import in_words
 from fedbus.agents.tools.experiments.scores import (
     MEASURES,
@@ -29,6 +24,19 @@ from fedbus.agents.tools.experiments.scores import (
 )
 from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry
 from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
+
+SHARED = "final accuracy, best accuracy and loss are those of the shared model, not of the personal ones"
+FORMULA = ("=", "+", "-", "@", "\t", "\r")
+"""First characters of texts that a spreadsheet would read as a formula."""
+_CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ seeds)"
+_OURS = {
+    "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,",
+    "runs.csv": r"(?:[^\n]*,)?seed,final_\w+,best_\w+,final_loss,",
+    # The caption follows the rows. If the table is too large for it to be read, the rows have to suffice.
+    "table.md": rf"(?:\|[^\n]*\n)+\n{_CAPTION}|(?=.{{{HEAD_BYTES}}})(?:\|[^\n]*\n)+(?:\|[^\n]*)?\Z",
+    "table.tex": rf"% {_CAPTION}[^\n]*\n% \\usepackage\{{booktabs\}}\n",
+}
+"""For each table, a regular expression for the beginning of those that a sweep has written."""
 
 
 @dataclass(frozen=True)
@@ -108,9 +116,6 @@ class SweepResults:
         return ResultTable(columns, rows)
 
 
-SHARED = "final accuracy, best accuracy and loss are those of the shared model, not of the personal ones"
-
-
 def text_table(results: SweepResults, measure: Measure = "final") -> TextTable:
     """Return the table of a sweep for people.
 
@@ -155,19 +160,6 @@ def _short_name(name: str, names: Sequence[str]) -> str:
     """Return the last part of a setting's dotted name, if no other name ends like it."""
     last = name.rpartition(".")[2]
     return last if [other.rpartition(".")[2] for other in names].count(last) == 1 else name
-
-
-FORMULA = ("=", "+", "-", "@", "\t", "\r")
-"""First characters of texts that a spreadsheet would read as a formula."""
-_CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ seeds)"
-_OURS = {
-    "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,",
-    "runs.csv": r"(?:[^\n]*,)?seed,final_\w+,best_\w+,final_loss,",
-    # The caption follows the rows. If the table is too large for it to be read, the rows have to suffice.
-    "table.md": rf"(?:\|[^\n]*\n)+\n{_CAPTION}|(?=.{{{HEAD_BYTES}}})(?:\|[^\n]*\n)+(?:\|[^\n]*)?\Z",
-    "table.tex": rf"% {_CAPTION}[^\n]*\n% \\usepackage\{{booktabs\}}\n",
-}
-"""For each table, a regular expression for the beginning of those that a sweep has written."""
 
 
 def check_tables(folder: Path) -> None:

@@ -28,6 +28,11 @@ FORMS = (
     'name a strategy (fedavgm), changes ("proximal=0.1 epochs=2"), a run file, an entry of a sweep (FILE.toml:NAME) '
     "or of its folder (DIR:NAME)"
 )
+_SHOWN_SEEDS = 5
+"""Seeds that a message lists."""
+DEFAULT_SEEDS = 10
+"""Seeds of a comparison. With fewer, the interval is much wider."""
+Finished = Mapping[int, RunScores]
 
 
 @dataclass(frozen=True)
@@ -180,13 +185,6 @@ def _named(names: Sequence[str], wanted: str, path: Path) -> int:
     shown = "; ".join(names[:10]) + ("; …" if len(names) > 10 else "")
     problem = "has several entries" if not wanted else f"has {len(found) or 'no'} entries {wanted!r}"
     raise RunFileError(f"{path} {problem}", hint=f"write {path}:NAME with one of: {shown}")
-
-
-_SHOWN_SEEDS = 5
-"""Seeds that a message lists."""
-DEFAULT_SEEDS = 10
-"""Seeds of a comparison. With fewer, the interval is much wider."""
-Finished = Mapping[int, RunScores]
 
 
 def seeds_to_compare(

@@ -13,11 +13,7 @@ from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.execution import ExperimentProgress
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import (
-    MEASURES,
-    Measure,
-    common_metric,
-)
+from fedbus.agents.tools.experiments.scores import MEASURES, Measure, common_metric
 from fedbus.agents.tools.experiments.sweep_file import Sweep
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error

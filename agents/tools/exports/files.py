@@ -10,7 +10,7 @@ from typing import ClassVar
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.tables import TABLES, ResultTable, RoundRow, table_of
-from fedbus.agents.tools.exports.failures import ExportOccupiedError
+from fedbus.agents.tools.exports.trackers import ExportOccupiedError
 from fedbus.bus.process.files import write_atomically
 
 KEYS = {

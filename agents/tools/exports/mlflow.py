@@ -15,9 +15,8 @@ from typing import Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.tables import RoundRow
-from fedbus.agents.tools.exports.direct import connect_directly
 from fedbus.agents.tools.exports.exporter import round_metrics, settings, time_of
-from fedbus.agents.tools.exports.failures import TrackerRefusedError, errors_of
+from fedbus.agents.tools.exports.trackers import TrackerRefusedError, connect_directly, errors_of
 from fedbus.bus.process.installation import package
 from fedbus.bus.process.logs import without_login
 

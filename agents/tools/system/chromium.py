@@ -1,23 +1,31 @@
-"""Find Chromium, and build the command of a headless browser whose tabs train without user input."""
+"""Find a Chromium that works, and build the command of a headless browser whose tabs train without user input.
+
+The browser keeps its files in its own profile, apart from those of the user's own Chromium.
+"""
 
 from __future__ import annotations
 
+import atexit
+import contextlib
+import functools
 import json
 import os
+import re
 import shutil
+import signal
+import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlencode, urlsplit
 
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.machine import is_this_machine
-from fedbus.agents.tools.system.browser_check import NO_SANDBOX, start_problem
-from fedbus.agents.tools.system.browser_home import browser_environment
+from fedbus.agents.tools.system.chromium import NO_SANDBOX, browser_environment, start_problem
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.processes import Command
+from fedbus.agents.tools.system.processes import Command, last_line
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import write_private
+from fedbus.bus.process.files import temporary_folder, write_private
 
 START_PAGE = "start.html"
 MOST_TABS = 16
@@ -40,6 +48,16 @@ FLAGS = (
     "--mute-audio",
     "--enable-logging=stderr",
 )
+START_S = 30.0
+"""Seconds in which a browser must load an empty page. It takes one to three, and much longer on a busy machine."""
+NO_SANDBOX = "finds no usable sandbox"
+"""Result of ``start_problem`` if Chromium cannot isolate its processes on this machine."""
+_LOG_PREFIX = re.compile(r"^\[[\d:/.]+:[A-Z]+:\S+\] ")
+"""Matches what Chromium writes before each message: process, thread, time, level and source file."""
+_SOCKET = "org.chromium.Chromium.XXXXXX/SingletonSocket"
+"""Path below ``TMPDIR`` of Chromium's socket. The socket's folder remains when Chromium is stopped."""
+_SOCKET_PATH_BYTES = 107
+"""Maximum length of a socket's path on Linux, in bytes."""
 
 
 class ChromiumMissingError(FedbusError):
@@ -214,3 +232,68 @@ def _create_profile(profile: Path, gateway: str, pages: Sequence[str]) -> None:
     addresses = json.dumps(pages).replace("<", "\\u003c")
     script = f"const [first, ...others] = {addresses}; for (const page of others) open(page, '', 'noopener,popup');"
     write_private(profile / START_PAGE, f"<!doctype html><script>{script} location.replace(first);</script>")
+
+
+@functools.cache
+def start_problem(program: Path, flags: Sequence[str]) -> str:
+    """Start ``program`` headless, and return why it cannot load an empty page, or an empty string if it can.
+
+    The result continues a sentence that begins with the program's name. It is cached for the life of this process.
+    """
+    with temporary_folder("browser") as folder:
+        argv = (str(program), *flags, f"--user-data-dir={folder / 'profile'}", "--dump-dom", "about:blank")
+        page, messages = folder / "page", folder / "messages"
+        # Use files, because a helper process that outlives the browser would keep a pipe open.
+        with page.open("wb") as stdout, messages.open("wb") as stderr:
+            try:
+                process = subprocess.Popen(
+                    argv,
+                    stdin=subprocess.DEVNULL,
+                    stdout=stdout,
+                    stderr=stderr,
+                    env={**os.environ, **browser_environment(folder / "profile")},
+                    start_new_session=True,
+                )
+            except OSError as error:
+                return f"cannot be started: {error.strerror}"
+            try:
+                code = process.wait(START_S)
+            except subprocess.TimeoutExpired:
+                return f"loaded no page within {START_S:g} s"
+            finally:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+        shown = page.read_text(errors="replace")
+        return "" if "<html" in shown else _reason(f"{shown}\n{messages.read_text(errors='replace')}", code)
+
+
+def _reason(output: str, code: int) -> str:
+    if "No usable sandbox" in output:
+        return NO_SANDBOX
+    if not output.strip():
+        return f"ended with code {code} and no message"
+    return f'does not start and prints "{_LOG_PREFIX.sub("", last_line(output))}"'
+
+
+def browser_environment(profile: Path) -> dict[str, str]:
+    """Return environment variables that make Chromium write crash reports, caches and temporary files to ``profile``.
+
+    With ``--user-data-dir`` alone, Chromium writes crash reports and caches into the home folder. Chromium also
+    creates a socket in ``TMPDIR``, and Linux limits the length of its path. So a profile with a long path gets a
+    shorter ``TMPDIR``, which this process deletes when it ends. If even that is too long, ``TMPDIR`` stays unchanged.
+    """
+    folders = {"XDG_CONFIG_HOME": str(profile / "config"), "XDG_CACHE_HOME": str(profile / "cache")}
+    folder = profile if _holds_socket(profile) else _folder_of_this_process()
+    return folders | {"TMPDIR": str(folder)} if _holds_socket(folder) else folders
+
+
+def _holds_socket(folder: Path) -> bool:
+    return len(os.fsencode(folder / _SOCKET)) <= _SOCKET_PATH_BYTES
+
+
+@functools.cache
+def _folder_of_this_process() -> Path:
+    stack = contextlib.ExitStack()
+    atexit.register(stack.close)
+    return stack.enter_context(temporary_folder("tabs"))

@@ -1,4 +1,4 @@
-"""Run the broker, the five agents and clients on this machine."""
+"""Run the broker, the five agents and clients on this machine, and export traces if a collector is configured."""
 
 from __future__ import annotations
 
@@ -19,16 +19,15 @@ from fedbus.agents.runtime.settings import MetricsSettings, check_environment
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import MOST_TABS, browser_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.launcher import OWN, launcher
-from fedbus.agents.tools.system.processes import Command, Supervisor, supervisor
-from fedbus.agents.tools.system.tracing import check_tracing
-from fedbus.agents.tools.system.user_cache import cache_environment
+from fedbus.agents.tools.system.processes import OWN, Command, Supervisor, launcher, supervisor
+from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
 from fedbus.bus.broker.cluster import places, store_of
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, Member, check_port_free, embedded_server
 from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import package
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import OPERATOR, SITE
 
@@ -380,3 +379,29 @@ async def _gateway_url(url_file: Path, logs: Path) -> str:
         raise GatewayNotReadyError(
             f"the gateway did not start within {GATEWAY_READY_S:g} s", hint=f"see {logs / 'gateway.log'}"
         ) from None
+
+
+def check_tracing() -> bool:
+    """Return whether to export rounds as traces.
+
+    Raises:
+        PackageMissingError: a collector is configured, but OpenTelemetry's exporter is not installed.
+    """
+    if not TraceSettings().wanted:
+        return False
+    package(TRACE_SENDER, TRACE_EXTRA)
+    return True
+
+
+def cache_environment(store: Path) -> dict[str, str]:
+    """Return ``XDG_CACHE_HOME`` with a folder in ``store``, or no variable if this account has a writable cache folder.
+
+    The home of a service account often does not exist or belongs to root.
+    """
+    # `Path.expanduser` raises an error if the account has no home.
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))
+    # Before Python 3.14, `Path.exists` raises an error if this account may not enter a parent folder.
+    nearest = next((folder for folder in (cache, *cache.parents) if os.path.exists(folder)), cache)
+    if cache.is_absolute() and os.access(nearest, os.W_OK | os.X_OK):
+        return {}
+    return {"XDG_CACHE_HOME": str((store / "cache").absolute())}

@@ -1,4 +1,8 @@
-"""Start, supervise, restart and stop the processes of a running fedbus."""
+"""Start, supervise, restart and stop the processes of a running fedbus.
+
+On Linux, fedbus's own programs are forked from a process that has imported most of their code, because this is faster.
+That process is the fork server (``fedbus.agents.tools.system.fork_server``). All other programs are started as usual.
+"""
 
 from __future__ import annotations
 
@@ -8,14 +12,17 @@ import logging
 import os
 import shutil
 import signal
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from textwrap import shorten
+from typing import Protocol
 
-from fedbus.agents.tools.system.launcher import Child, Launcher
+from fedbus.agents.tools.system.fork_server import LaunchRequest
 from fedbus.agents.tools.system.settings import SystemSettings
+from fedbus.bus.broker.server import die_with_parent
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background, raise_first
 
@@ -33,6 +40,8 @@ CLIENT_RETRY_S = 60.0
 """Seconds between restarts of a failed client, because the cause, such as a full disk, may pass."""
 REASON_LENGTH = 1000
 """Maximum characters of a process's last line in an error. Chromium's message about its sandbox has 580."""
+OWN = (sys.executable, "-P", "-m")
+"""How the commands of fedbus's own programs begin. The name of the module follows."""
 
 
 class ProcessFailedError(FedbusError):
@@ -64,11 +73,11 @@ class Supervisor:
     have failed.
     """
 
-    def __init__(self, group: asyncio.TaskGroup, children: Launcher) -> None:
+    def __init__(self, group: asyncio.TaskGroup, children: _Launcher) -> None:
         self._group = group
         self.children = children
         self._watches: dict[str, asyncio.Task[None]] = {}
-        self._running: dict[str, Child] = {}
+        self._running: dict[str, _Child] = {}
         self._logs: set[Path] = set()
         self._clients: set[str] = set()
         self._failed_clients: set[str] = set()
@@ -163,7 +172,7 @@ class Supervisor:
 
 
 @contextlib.asynccontextmanager
-async def supervisor(launcher: Launcher | None = None) -> AsyncIterator[Supervisor]:
+async def supervisor(launcher: _Launcher | None = None) -> AsyncIterator[Supervisor]:
     """Yield a supervisor, and stop its processes at the end of the block.
 
     Raises:
@@ -171,7 +180,7 @@ async def supervisor(launcher: Launcher | None = None) -> AsyncIterator[Supervis
     """
     try:
         async with asyncio.TaskGroup() as group:
-            running = Supervisor(group, launcher or Launcher(None))
+            running = Supervisor(group, launcher or _Launcher(None))
             async with background(running.rotate_logs(SystemSettings().log_bytes)):
                 try:
                     yield running
@@ -191,7 +200,7 @@ def _rotate(path: Path) -> None:
     os.truncate(path, 0)
 
 
-async def _end(name: str, process: Child) -> None:
+async def _end(name: str, process: _Child) -> None:
     """Stop a process and the processes that it started."""
     if process.returncode is not None:
         # The process has exited, but its children may still run.
@@ -223,3 +232,135 @@ def _last_line(path: Path) -> str:
         return last_line(path.read_text(errors="replace"))
     except OSError:
         return NO_OUTPUT
+
+
+class _Child(Protocol):
+    """A child process, as far as the supervisor uses it."""
+
+    @property
+    def pid(self) -> int:
+        """Process id."""
+
+    @property
+    def returncode(self) -> int | None:
+        """Exit code, the negative number of the signal that ended the process, or ``None`` while it runs."""
+
+    async def wait(self) -> int:
+        """Wait until the process has ended, and return its exit code."""
+
+
+class ForkedProcess:
+    """A process that the fork server started. It implements ``_Child``."""
+
+    def __init__(self, pid: int) -> None:
+        self.pid = pid
+        self.returncode: int | None = None
+        self._ended = asyncio.Event()
+
+    async def wait(self) -> int:
+        """Wait until the process has ended, and return its exit code."""
+        await self._ended.wait()
+        assert self.returncode is not None
+        return self.returncode
+
+    def set_exited(self, code: int) -> None:
+        """Set the exit code, and release the callers of ``wait``."""
+        self.returncode = code
+        self._ended.set()
+
+
+class _ForkServer:
+    """Client of the fork server process. The process answers requests in the order of their arrival."""
+
+    def __init__(self, process: asyncio.subprocess.Process) -> None:
+        self._process = process
+        self._pending: list[asyncio.Future[ForkedProcess]] = []
+        self._running: dict[int, ForkedProcess] = {}
+
+    async def start(self, request: LaunchRequest) -> ForkedProcess:
+        """Fork a process that runs the requested program.
+
+        Raises:
+            ConnectionError: the fork server has ended.
+        """
+        assert self._process.stdin is not None
+        if self._process.returncode is not None:
+            raise ConnectionResetError
+        answer: asyncio.Future[ForkedProcess] = asyncio.get_running_loop().create_future()
+        self._pending.append(answer)
+        self._process.stdin.write(request.to_line())
+        return await answer
+
+    async def listen(self) -> None:
+        """Read the fork server's answers until it ends. The kernel then kills all processes that it has forked."""
+        assert self._process.stdout is not None
+        async for line in self._process.stdout:
+            pid, _, code = line.decode().partition(" ")
+            if code:
+                self._running.pop(int(pid)).set_exited(int(code))
+            else:
+                forked = self._running[int(pid)] = ForkedProcess(int(pid))
+                answer = self._pending.pop(0)
+                if answer.cancelled():
+                    os.killpg(forked.pid, signal.SIGKILL)
+                else:
+                    answer.set_result(forked)
+        await self._process.wait()
+        for forked in self._running.values():
+            forked.set_exited(-signal.SIGKILL)
+        for answer in self._pending:
+            if not answer.done():
+                answer.set_exception(ConnectionResetError())
+
+
+class _Launcher:
+    """Starts child processes. On Linux, the kernel kills them when this process ends."""
+
+    def __init__(self, fork_server: _ForkServer | None) -> None:
+        self._fork_server = fork_server
+
+    def forget_imports(self) -> None:
+        """Stop using the fork server, because it has imported sources that have changed since."""
+        self._fork_server = None
+
+    async def start(self, argv: Sequence[str], environment: Mapping[str, str], log: Path) -> _Child:
+        """Start a process that appends its output to ``log``."""
+        if self._fork_server is not None and tuple(argv[:3]) == OWN:
+            request = LaunchRequest(argv[3], list(argv[4:]), dict(environment), str(log.absolute()))
+            # Start the process as usual if the fork server has ended.
+            with contextlib.suppress(ConnectionError):
+                return await self._fork_server.start(request)
+        with log.open("ab") as output:
+            return await asyncio.create_subprocess_exec(
+                *argv,
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                env=environment,
+                start_new_session=True,
+                preexec_fn=die_with_parent,
+            )
+
+
+@contextlib.asynccontextmanager
+async def launcher() -> AsyncIterator[_Launcher]:
+    """Yield a launcher, on Linux with a fork server that starts importing the agents at once."""
+    if sys.platform != "linux":
+        yield _Launcher(None)
+        return
+    process = await asyncio.create_subprocess_exec(
+        *OWN,
+        "fedbus.agents.tools.system.fork_server",
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        start_new_session=True,
+        preexec_fn=die_with_parent,
+    )
+    fork_server = _ForkServer(process)
+    try:
+        async with background(fork_server.listen()):
+            yield _Launcher(fork_server)
+    finally:
+        if process.returncode is None:
+            process.kill()
+        await process.wait()

@@ -1,11 +1,16 @@
 """Report on a run: report.json, a report.html that works offline, and a short table for the terminal."""
 
-from fedbus.agents.tools.analysis.report.build import build_report, read_details
-from fedbus.agents.tools.analysis.report.changes import sides_in_a_line
-from fedbus.agents.tools.analysis.report.classes import majority_baseline
-from fedbus.agents.tools.analysis.report.model import Report
-from fedbus.agents.tools.analysis.report.table import best_in_words, results_in_words, summary_table
-from fedbus.agents.tools.analysis.report.users import lowest_users_table, users_caption, users_table
+from fedbus.agents.tools.analysis.report.build import Report, build_report, read_details
+from fedbus.agents.tools.analysis.report.text import (
+    best_in_words,
+    lowest_users_table,
+    majority_baseline,
+    results_in_words,
+    sides_in_a_line,
+    summary_table,
+    users_caption,
+    users_table,
+)
 from fedbus.agents.tools.analysis.report.write import check_report_outputs, recorded_to_view, write_report
 
 __all__ = [

@@ -11,7 +11,7 @@ from pathlib import Path
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.views.user_summary import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
-from fedbus.agents.tools.analysis.report.model import Report
+from fedbus.agents.tools.analysis.report.build import Report
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output

@@ -6,8 +6,8 @@ import re
 from xml.etree import ElementTree
 
 from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
-from fedbus.agents.tools.analysis.report.classes import MAX_CLASSES
-from fedbus.agents.tools.analysis.report.model import Confusion
+from fedbus.agents.tools.analysis.report.build import Confusion
+from fedbus.agents.tools.analysis.report.text import MAX_CLASSES
 
 
 def texts(svg: str) -> list[str]:

@@ -9,7 +9,7 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.events import RoundFailed, RunFinished
 from fedbus.agents.tools.cli.console import PlainConsole
-from fedbus.agents.tools.cli.run_display import RunDisplay
+from fedbus.agents.tools.cli.watch import RunDisplay
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from tests.builders import RUN, START
 from tests.vectors.run_views import begun

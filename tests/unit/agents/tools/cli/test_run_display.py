@@ -11,9 +11,9 @@ import pytest
 from fedbus.agents.core.schemas.events import DroppedImage, ModelEvaluated, RoundFailed, RunFinished
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.cli import run_display as run_display_module
+from fedbus.agents.tools.cli import watch as run_display_module
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
-from fedbus.agents.tools.cli.run_display import longest_silence, run_display
+from fedbus.agents.tools.cli.watch import longest_silence, run_display
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored, new_event

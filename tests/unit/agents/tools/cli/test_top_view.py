@@ -14,7 +14,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.run_list import update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
-from fedbus.agents.tools.cli.top_view import BusPicture, BusView, bus_json
+from fedbus.agents.tools.cli.top import BusPicture, BusView, bus_json
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.workers.backlogs import Measured
 from fedbus.bus.workers.consumer import Backlog

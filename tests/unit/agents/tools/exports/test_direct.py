@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.exports.direct import connect_directly
+from fedbus.agents.tools.exports.trackers import connect_directly
 from fedbus.bus.recording.files import Recording
 from tests.collector import collecting
 from tests.exporting import export, view_of

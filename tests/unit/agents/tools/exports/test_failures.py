@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.tools.exports.failures import (
+from fedbus.agents.tools.exports.trackers import (
     MAX_ERROR_TEXT,
     TrackerRefusedError,
     TrackerUnavailableError,

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.tools.exports import mlflow
-from fedbus.agents.tools.exports.failures import TrackerRefusedError, TrackerUnavailableError
+from fedbus.agents.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
 from fedbus.bus.recording.files import Recording
 from tests.exporting import export, foreign, view_of
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.exports.failures import ExportOccupiedError
+from fedbus.agents.tools.exports.trackers import ExportOccupiedError
 from fedbus.bus.recording.files import Recording
 from tests.exporting import export, foreign, view_of
 

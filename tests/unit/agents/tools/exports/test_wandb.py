@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.tools.exports.exporter import exporter, settings, settled
-from fedbus.agents.tools.exports.failures import ExportOccupiedError, TrackerRefusedError
+from fedbus.agents.tools.exports.trackers import ExportOccupiedError, TrackerRefusedError
 from fedbus.bus.recording.files import Recording
 from tests.exporting import export, foreign, view_of
 from tests.wandb_server import Server, serving

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.system.browser_home import browser_environment
+from fedbus.agents.tools.system.chromium import browser_environment
 
 ASK = """
 from pathlib import Path
-from fedbus.agents.tools.system.browser_home import browser_environment
+from fedbus.agents.tools.system.chromium import browser_environment
 print(browser_environment(Path("/" + 62 * "a")).get("TMPDIR", ""), end="")
 """
 

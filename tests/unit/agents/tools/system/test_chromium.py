@@ -13,19 +13,19 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.system import browser_check
-from fedbus.agents.tools.system.browser_check import start_problem
-from fedbus.agents.tools.system.browser_home import browser_environment
+from fedbus.agents.tools.system import chromium
 from fedbus.agents.tools.system.chromium import (
     FLAGS,
     ChromiumMissingError,
     ChromiumUnusableError,
+    browser_environment,
     check_clients,
     find_chromium,
     network_flags,
+    start_problem,
 )
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.user_cache import cache_environment
+from fedbus.agents.tools.system.local_system import cache_environment
 from tests.conftest import wait_for
 
 SNAP = "echo 'This command needs the chromium snap.'; echo 'Install it with: snap install chromium'"
@@ -76,7 +76,7 @@ def test_a_browser_that_does_not_start_is_reported_with_a_hint(
 async def test_a_browser_that_hangs_is_killed_with_its_child_processes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(browser_check, "START_S", 0.5)
+    monkeypatch.setattr(chromium, "START_S", 0.5)
     program = fake_browser(tmp_path, 'tail -f "$0" & tail -f "$0"')
     assert start_problem(program, ()) == "loaded no page within 0.5 s"
     await wait_for(lambda: not is_in_use(program))

@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.system.launcher import OWN, launcher
-from fedbus.agents.tools.system.processes import Command, supervisor
+from fedbus.agents.tools.system.processes import OWN, Command, launcher, supervisor
 from tests.conftest import wait_for
 from tests.unit.agents.tools.system.test_processes import is_alive
 

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
+from fedbus.agents.tools.system.local_system import check_tracing
 from fedbus.agents.tools.system.settings import TRACE_SENDER, TraceSettings
-from fedbus.agents.tools.system.tracing import check_tracing
 from fedbus.bus.process.installation import PackageMissingError, install_command
 
 BASE, TRACES = "OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.tools.analysis.report.classes import (
+from fedbus.agents.tools.analysis.report.build import ClassReport
+from fedbus.agents.tools.analysis.report.text import (
     MAX_CLASSES,
     majority_baseline,
     most_frequent,
     quoted_name,
     shown_name,
 )
-from fedbus.agents.tools.analysis.report.model import ClassReport
 from fedbus.data.texts import BYTES
 
 

@@ -1,4 +1,4 @@
-"""Errors of exports. Each names the tracker or file, and shortens the error text of a tracker's library to one line."""
+"""Call the libraries of experiment trackers: bypass proxies for this machine, and shorten errors to one line."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ import logging
 import os
 import re
 from collections.abc import Iterator
+from urllib.parse import urlsplit
 
+from fedbus.agents.runtime.machine import is_this_machine
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped, without_login
 
@@ -80,3 +82,17 @@ def causes_of(error: BaseException | None) -> Iterator[BaseException]:
     while error is not None:
         yield error
         error = error.__cause__ or error.__context__
+
+
+def connect_directly(url: str) -> None:
+    """If the URL is on this machine, add its host to ``no_proxy`` in the environment of this process.
+
+    The libraries open their own connections and have no argument for this. Other hosts keep their proxy.
+    """
+    if not is_this_machine(url):
+        return
+    host = urlsplit(url).hostname or ""
+    # Without a value in `no_proxy`, the libraries read `NO_PROXY`. So copy its hosts.
+    bypassed = os.environ.get("no_proxy") or os.environ.get("NO_PROXY") or ""
+    if host not in bypassed.split(","):
+        os.environ["no_proxy"] = f"{bypassed},{host}".lstrip(",")

@@ -1,17 +1,54 @@
-"""Command groups that import a command's module only when the command is called or listed in a help text."""
+"""Import a command's module only when the command is called or listed, and accept aliases of commands and options.
+
+Aliases are other spellings, such as those of earlier versions. Help texts do not show them.
+"""
 
 from __future__ import annotations
 
+import copy
 from collections import UserDict
 from collections.abc import Mapping
 from importlib import import_module
 from typing import Any
 
 import typer
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command, get_group
 
-from fedbus.agents.tools.cli.aliases import AliasCommand, AliasGroup
+COMMAND_ALIASES = {"page": "dashboard", "import": "import-json"}
+"""Commands by their alias."""
+OPTION_ALIASES = {
+    "--go": "--start-round",
+    "--images": "--examples",
+    "--license": "--licence",
+    "--prefix": "--backbone-dtype",
+    "--speaker": "--user-pattern",
+}
+"""Options by their alias, in every ``AliasCommand`` that has the option. Settings of a run declare their own."""
+
+
+class AliasGroup(TyperGroup):
+    """A group that finds its commands by their aliases too."""
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        """Return the command of this name or alias, or ``None``."""
+        return super().get_command(ctx, COMMAND_ALIASES.get(cmd_name, cmd_name))
+
+
+class AliasCommand(TyperCommand):
+    """A command that accepts the aliases of its options too."""
+
+    def make_parser(self, ctx: Any) -> Any:
+        """Return the parser of the command line."""
+        parser = super().make_parser(ctx)
+        aliases = OPTION_ALIASES | getattr(self.callback, "option_aliases", {})
+        for option in self.params:
+            for alias, name in aliases.items():
+                if name in option.opts:
+                    hidden = copy.copy(option)
+                    hidden.opts, hidden.secondary_opts = [alias], []
+                    hidden.add_to_parser(parser, ctx)
+        return parser
 
 
 class _Commands(UserDict[str, Any]):

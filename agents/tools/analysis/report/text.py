@@ -1,0 +1,266 @@
+"""Format a report for people: the table of its rounds, sentences about its classes, and the accuracy of its users."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from rich.markup import escape
+from rich.table import Table
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import noun_for_examples
+from fedbus.agents.core.views.best import choice_note, name_of
+from fedbus.agents.core.views.metric import ACCURACY, metric_of
+from fedbus.agents.core.views.user_results import MeasuredOn
+from fedbus.agents.core.views.user_summary import UserSummary
+from fedbus.agents.tools.analysis.report.build import ClassReport, Report, RoundReport
+from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
+
+BEST = "best "
+"""Marks the accuracy of the best model. It precedes the number, so that the numbers stay aligned on the right."""
+MAX_CLASSES = 24
+"""Maximum number of classes in a drawn confusion matrix, which would be illegible with more."""
+UNEVEN = 1.2
+"""Classes are uneven if the most frequent one has at least 1.2 times as many held-out examples as the average class."""
+_BYTES = {r"\x09": "tab", r"\x0a": "line feed", r"\x0d": "carriage return", r"\x20": "space"}
+"""Names of invisible characters, which are classes of language models that predict bytes."""
+_SHOWN_CLASSES = 2
+"""Maximum number of improved and of worsened classes that a line names."""
+MEASURED: dict[MeasuredOn, str] = {
+    "held-back": "the examples that the run held back from each user",
+    "classes": "the held-out examples, weighted by the classes of each user's labels",
+}
+"""The examples on which the accuracy was measured, for the end of a sentence."""
+_ROWS = {
+    "mean": "mean",
+    "weighted_mean": "mean, weighted by examples",
+    "standard_deviation": "standard deviation",
+    "worst_tenth": "worst tenth of the users",
+    "best_tenth": "best tenth of the users",
+}
+
+
+def summary_table(report: Report, *, note: str = "") -> Table:
+    """Return a table with the base model and each round: accuracy, loss, examples, updates and duration.
+
+    ``note`` is added to the caption with the total duration.
+    """
+    title = f"{report.run}: {report.status}"
+    table = ruled_table((), title=title, title_justify="left", padding=0)
+    table.add_column("round", no_wrap=True)
+    metric = metric_of(report.kind)
+    has_backdoor = report.base is not None and report.base.backdoor is not None
+    for heading in metric.headings(noun_for_examples(report.kind)):
+        if metric.is_percentage:
+            # The title breaks before the last words.
+            start = f"{metric.name} on"
+            table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
+        else:
+            table.add_column(heading, justify="right")
+    for heading in (*["backdoor"] * has_backdoor, "loss", "trained", "updates", "time"):
+        table.add_column(heading, justify="right")
+    for name, *cells in model_rows(report, duration, with_backdoor=has_backdoor):
+        table.add_row(name.removeprefix("round "), *cells)
+    has_copies = report.batch_size is None and report.augmentations > 0
+    notes = ["trained includes augmented copies"] * has_copies + [note] * bool(note)
+    table.caption = "; ".join([f"{duration(report.wall_seconds)} in total", *notes])
+    return table
+
+
+def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdoor: bool = False) -> list[list[str]]:
+    """Return a row for the base model and for each round: its name, its scores, examples, updates and duration."""
+    metric, own = metric_of(report.kind), report.own_by_round
+
+    def scores(number: int, model: Score | RoundReport) -> list[str]:
+        is_best = report.compared and report.best is not None and report.best.round == number
+        value = report.held_out_by_round.get(number)
+        held_out = f"{BEST if is_best else ''}{NONE if value is None else metric.text(value)}"
+        backdoor = [NONE if model.backdoor is None else f"{model.backdoor:.1%}"] * with_backdoor
+        loss = NONE if model.loss is None else f"{model.loss:.3f}"
+        return [*metric.cells(own.get(number), held_out, model.mean_absolute_error), *backdoor, loss]
+
+    rows = [["base", *scores(0, report.base), *[NONE] * 3]] if report.base else []
+    for row in report.rounds:
+        updates = f"{row.updates_accepted}/{row.updates_accepted + row.updates_missing}"
+        time = NONE if row.seconds is None else time_text(row.seconds)
+        rows.append([f"round {row.round}", *scores(row.round, row), str(row.trained_images), updates, time])
+    return rows
+
+
+def results_in_words(report: Report) -> list[str]:
+    """Return a line on the users' own examples, one on the best round, and one if the last model is a step back."""
+    metric, things = metric_of(report.kind), noun_for_examples(report.kind)
+    own, held_out = report.own_by_round, report.held_out_by_round
+    lines = []
+    if own:
+        newest = max(own)
+        after = f"{metric.text(own[newest])} after round {newest}, " if newest else ""
+        base = f"{metric.text(own[0])} with the base model" if 0 in own else ""
+        lines.append(f"own {things}: {after}{base}".removesuffix(", "))
+    if best := best_in_words(report):
+        lines.append(best)
+    newest = max(held_out, default=0)
+    if 0 in held_out and held_out[newest] < held_out[0]:
+        values = f"{metric.text(held_out[newest])} instead of {metric.text(held_out[0])}"
+        lines.append(f"on held-out {things}, round {newest} is worse than the base model: {values}")
+    return lines
+
+
+def best_in_words(report: Report) -> str:
+    """Return a text such as "best: round 7, 78.1% on held-out images", or "" without scores."""
+    if report.best is None or not report.compared:
+        return ""
+    best, accuracy = report.best.round, report.held_out_by_round
+    quality = f"{metric_of(report.kind).text(accuracy[best])} on held-out {noun_for_examples(report.kind)}"
+    return f"best: {name_of(best)}, {quality}{choice_note(best, accuracy)}"
+
+
+def duration(seconds: float) -> str:
+    """Format a duration: in seconds, or from ten minutes in hours and minutes, which simulated runs can take."""
+    if seconds < 600:
+        return f"{seconds:.1f} s"
+    hours, minutes = divmod(round(seconds / 60), 60)
+    return f"{hours} h {minutes} min" if hours else f"{minutes} min"
+
+
+def shown_name(name: str) -> str:
+    """Return a short, visible name of a class.
+
+    Classes of ImageNet have several names separated by commas, of which the first is used. The classes of some language
+    models are bytes. Of these, spaces, tabs and line breaks are spelled out.
+    """
+    return _BYTES.get(name) or name.split(",")[0] or name
+
+
+def quoted_name(name: str) -> str:
+    """Return ``shown_name`` for use in a sentence, in quotes if it has no letter, or a comma, colon or semicolon."""
+    shown = shown_name(name)
+    plain = any(map(str.isalpha, shown)) and not set(shown) & set(",;:")
+    return shown if plain else f'"{shown}"'
+
+
+def most_frequent(examples: Sequence[int]) -> list[int]:
+    """Return the indices of the most frequent classes, at most ``MAX_CLASSES``, without classes that do not occur.
+
+    ``examples`` has the number of held-out examples of each class.
+    """
+    occurring = [index for index, count in enumerate(examples) if count]
+    return sorted(sorted(occurring, key=lambda index: -examples[index])[:MAX_CLASSES])
+
+
+def majority_baseline(classes: Sequence[ClassReport]) -> str:
+    """Return a sentence with the accuracy of always predicting the most frequent class.
+
+    Return an empty string if the classes are about equally frequent, because the comparison is then of no use.
+    """
+    occurring = [report for report in classes if report.images]
+    if not occurring:
+        return ""
+    most_common = max(occurring, key=lambda report: report.images)
+    share = most_common.images / sum(report.images for report in occurring)
+    if share < min(1.0, UNEVEN / len(occurring)):
+        return ""
+    name = quoted_name(most_common.name)
+    return f"For comparison: a model that always predicts {name} would have an accuracy of {share:.1%}."
+
+
+class Change(NamedTuple):
+    """Accuracy of one class on its held-out examples with the base model and the newest model, as fractions of 1."""
+
+    name: str
+    examples: int
+    base: float
+    final: float
+
+    @property
+    def points(self) -> float:
+        """Change of the accuracy in percentage points."""
+        return 100 * (self.final - self.base)
+
+
+class Sides(NamedTuple):
+    """Improved and worsened classes, each with the largest change first."""
+
+    better: list[Change]
+    worse: list[Change]
+
+
+def both_sides(classes: Sequence[ClassReport]) -> Sides:
+    """Return the improved and the worsened classes, without those that did not change."""
+    known = [
+        Change(report.name, report.images, report.base, report.final)
+        for report in classes
+        if report.base is not None and report.final is not None
+    ]
+    ordered = sorted(known, key=lambda change: change.points, reverse=True)
+    return Sides(
+        [change for change in ordered if change.points > 0], [change for change in ordered[::-1] if change.points < 0]
+    )
+
+
+def sides_in_a_line(classes: Sequence[ClassReport]) -> str:
+    """Return a line such as "accuracy by class (points), better: sneaker +70, bag +40, 3 more; worse: sandal -14"."""
+    sides = "; ".join(f"{name}: {_named(side)}" for name, side in both_sides(classes)._asdict().items())
+    return f"accuracy by class (points), {sides}"
+
+
+def _named(side: Sequence[Change]) -> str:
+    named = [f"{quoted_name(change.name)} {in_points(change.points)}" for change in side[:_SHOWN_CLASSES]]
+    more = [f"{len(side) - _SHOWN_CLASSES} more"] if len(side) > _SHOWN_CLASSES else []
+    return ", ".join(named + more) or "none"
+
+
+def in_points(points: float) -> str:
+    """Format a change in whole percentage points, or with one significant digit if it is less than one point."""
+    return f"{points:+.0f}" if abs(points) >= 1 else f"{points:+.1g}"
+
+
+def users_table(summary: UserSummary) -> Table:
+    """Return a table with the means and the spread over the users, before and after the run."""
+    table = _users_table(summary, "accuracy of the users")
+    for name, text in _ROWS.items():
+        before, after = getattr(summary.before, name), getattr(summary.after, name)
+        table.add_row(text, *_before_and_after(before, after, getattr(summary.alone, name, None)))
+    return table
+
+
+def lowest_users_table(summary: UserSummary) -> Table:
+    """Return a table of the users with the lowest accuracy after the run."""
+    table = _users_table(summary, "lowest accuracy", "examples")
+    for user in summary.lowest:
+        table.add_row(escape(user.user), str(user.examples), *_before_and_after(user.before, user.after, user.alone))
+    return table
+
+
+def _users_table(summary: UserSummary, *headings: str) -> Table:
+    """Return an empty table with these first columns, and those of ``_before_and_after``."""
+    alone = ["alone"] * (summary.alone is not None)
+    table = ruled_table((*headings, "base", f"round {summary.round}", "points", *alone), pad_edge=False)
+    table.columns[0].no_wrap = True
+    return table
+
+
+def _before_and_after(before: float, after: float, alone: float | None) -> list[str]:
+    cells = [ACCURACY.text(before), ACCURACY.text(after), f"{100 * (after - before):+.1f}"]
+    return cells if alone is None else [*cells, ACCURACY.text(alone)]
+
+
+def users_caption(summary: UserSummary) -> str:
+    """Return sentences that say what the table counts, and on what the accuracy was measured."""
+    left_out = [f"{number_of(summary.hostile, 'hostile users')} left out"] * (summary.hostile > 0)
+    left_out += [f"{number_of(summary.unmeasured, 'users')} without a result"] * (summary.unmeasured > 0)
+    counts = ", ".join([f"{summary.better} improved", f"{summary.worse} got worse", *left_out])
+    sentences = [f"{number_of(summary.users, 'users')}: {counts}.", f"Measured on {MEASURED[summary.measured_on]}."]
+    if summary.personal:
+        sentences.append("After the run, each user has a personal model.")
+    if summary.wrong_labels:
+        sentences.append(f"The run made {summary.wrong_labels:.0%} of their labels wrong on purpose.")
+    if summary.alone is not None:
+        model = "personal" if summary.personal else "shared"
+        sentences.append(
+            f"For {number_of(summary.better_than_alone or 0, 'users')}, the {model} model is better than one trained "
+            f"alone on their examples, and for {summary.worse_than_alone} it is worse."
+        )
+    return " ".join(sentences)
