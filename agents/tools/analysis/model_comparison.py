@@ -1,8 +1,9 @@
-"""Compare two models on a dataset without a broker, for ``fedbus evaluate``."""
+"""Compare two models on the same labelled examples, for ``fedbus evaluate``: their scores, and where they differ."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
@@ -10,19 +11,22 @@ from numpy.typing import NDArray
 from safetensors.numpy import load_file
 
 from fedbus.agents.core.learning.interfaces import Tensor
+from fedbus.agents.core.learning.scores import ClassScores, result_classes
 from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import open_engine
-from fedbus.agents.tools.analysis.compare import Comparison, compare
 from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
-from fedbus.agents.tools.analysis.load_exported_model import open_exported
 from fedbus.agents.tools.analysis.report.build import Confusion
-from fedbus.artifacts.exported.inference import InferenceModel
-from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
+from fedbus.artifacts.exported.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.pretrained import is_pretrained, read_pretrained
+from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
+from fedbus.artifacts.weights import read_weights, whole_model
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import NOTHING, check_output
+from fedbus.bus.schemas.values import Frozen
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.user_dataset import BROKEN_TENSORS
 
@@ -94,14 +98,14 @@ def _check_size(model: ModelFacts, examples: Tensor) -> None:
 
 def _outputs(path: Path, folder: Path, examples: Tensor, labels: NDArray[np.int64]) -> NDArray[np.float32]:
     manifest = load_manifest(folder, verify=False)
-    parameters = read_parameters(folder / manifest.files[TRAINABLE].path if path.is_dir() else path, manifest)
+    parameters = _read_parameters(folder / manifest.files[TRAINABLE].path if path.is_dir() else path, manifest)
     engine = open_engine(manifest, artifact_paths(manifest, folder))
     kind = open_task_type(manifest.kind, manifest.model)
     scorer = HeldOutScorer(engine, kind, examples, labels, classes=manifest.model.classes)
     return asyncio.run(scorer.outputs(parameters))
 
 
-def read_parameters(path: Path, manifest: ArtifactManifest) -> NDArray[np.float32]:
+def _read_parameters(path: Path, manifest: ArtifactManifest) -> NDArray[np.float32]:
     """Read the trainable parameters of a model from a file, as float32 [trainable_count].
 
     A ``.safetensors`` file has the manifest's trainable tensors by name. Any other file is a raw little-endian float32
@@ -169,3 +173,73 @@ def write_comparison(result: Comparison, out: Path) -> None:
     svg = confusion_matrices(confusion, result.classes, names, labels)
     (out / "comparison.json").write_text(result.model_dump_json(indent=2) + "\n", encoding="utf-8")
     (out / "comparison.svg").write_text(svg, encoding="utf-8")
+
+
+class _ModelResult(Frozen):
+    """Metrics of one model."""
+
+    name: str
+    score: Score
+    by_class: ClassScores
+
+
+class Comparison(Frozen):
+    """Comparison of two models on the same examples. ``images`` and the last five fields are numbers of examples."""
+
+    classes: tuple[str, ...]
+    images: int
+    a: _ModelResult
+    b: _ModelResult
+    both_right: int
+    only_a_right: int
+    only_b_right: int
+    both_wrong: int
+    same_prediction: int
+
+
+def compare(
+    names: tuple[str, str],
+    kind: TaskType,
+    outputs: tuple[NDArray[np.float32], NDArray[np.float32]],
+    labels: NDArray[np.int64],
+    classes: Sequence[str],
+) -> Comparison:
+    """Compare two models by their outputs [n, ...] for n >= 1 examples with class indices `labels` [n]."""
+    first, second = (kind.predictions(output) for output in outputs)
+    a, b = first == labels, second == labels
+    scores = [kind.scores(output, labels) for output in outputs]
+    results = [
+        _ModelResult(name=name, score=score.score, by_class=score.by_class)
+        for name, score in zip(names, scores, strict=True)
+    ]
+    return Comparison(
+        classes=result_classes(tuple(classes), scores[0]),
+        images=len(labels),
+        a=results[0],
+        b=results[1],
+        both_right=int(np.sum(a & b)),
+        only_a_right=int(np.sum(a & ~b)),
+        only_b_right=int(np.sum(~a & b)),
+        both_wrong=int(np.sum(~a & ~b)),
+        same_prediction=int(np.sum(first == second)),
+    )
+
+
+def open_exported(path: Path, artifacts: Path) -> InferenceModel | None:
+    """Load an ONNX file or a Hugging Face model folder. Return ``None`` for other paths and for artifact folders.
+
+    Args:
+        path: file or folder from ``fedbus model export``, or folder from ``save_pretrained``.
+        artifacts: artifact folder whose graph computes a Hugging Face model. An ONNX file has its own graph.
+
+    Raises:
+        FedbusError: the model is damaged, or does not match the artifacts.
+    """
+    if path.suffix == ".onnx" and path.is_file():
+        return InferenceModel(path)
+    if not is_pretrained(path) or (path / MANIFEST_NAME).is_file():
+        return None
+    manifest = load_manifest(artifacts)
+    files = {role: artifacts / manifest.files[role].path for role in whole_model(manifest)}
+    base = read_weights(manifest, files, np.fromfile(artifacts / manifest.files[TRAINABLE].path, "<f4"))
+    return InferenceModel(inference_model(manifest, files, read_pretrained(path, manifest, base)))

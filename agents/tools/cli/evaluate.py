@@ -13,7 +13,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.cli.console import console
 
 if TYPE_CHECKING:
-    from fedbus.agents.tools.analysis.compare import Comparison
+    from fedbus.agents.tools.analysis.model_comparison import Comparison
 
 MAX_CLASS_ROWS = 40
 """Maximum number of classes in the table. If there are more, the table shows those with the largest

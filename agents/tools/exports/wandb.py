@@ -20,7 +20,6 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.tables import RoundRow
 from fedbus.agents.tools.exports.exporter import round_metrics, settings
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
-from fedbus.agents.tools.exports.wandb import EXTRA, MARK
 from fedbus.bus.process.installation import package
 
 PROJECT = "fedbus"

@@ -374,7 +374,6 @@ _ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM
 """Environment in which numerical libraries use one core, because each core has its own worker."""
 _PROGRAM = """import sys
 descriptor, sys.path[:], sys.argv[1:] = int(sys.argv[1]), sys.argv[2:], []
-from fedbus.agents.tools.simulation.workers import work_on_copy
 work_on_copy(descriptor)"""
 
 

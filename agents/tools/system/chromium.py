@@ -20,7 +20,6 @@ from urllib.parse import urlencode, urlsplit
 
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.machine import is_this_machine
-from fedbus.agents.tools.system.chromium import NO_SANDBOX, browser_environment, start_problem
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.processes import Command, last_line
 from fedbus.agents.tools.system.settings import SystemSettings

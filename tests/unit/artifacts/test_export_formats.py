@@ -14,7 +14,7 @@ import torch
 from numpy.typing import NDArray
 from transformers import AutoModelForImageClassification, ViTForImageClassification, ViTImageProcessor
 
-from fedbus.agents.tools.analysis.load_exported_model import open_exported
+from fedbus.agents.tools.analysis.model_comparison import open_exported
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.engines.step import StepEngine

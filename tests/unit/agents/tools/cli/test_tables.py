@@ -10,7 +10,7 @@ from rich.console import RenderableType
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.analysis.compare import compare
+from fedbus.agents.tools.analysis.model_comparison import compare
 from fedbus.agents.tools.analysis.report import build_report, summary_table
 from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.doctor import Finding, lines_about
