@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from benchmarks.common import report
 from fedbus.agents.core.labels.sources import simulated_labels
 from fedbus.agents.core.learning.augment import augmentation_for
-from fedbus.agents.core.learning.encodings import decode_update, encode_update
+from fedbus.agents.core.learning.encodings import clipped_parts, encode_update
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
@@ -76,7 +76,7 @@ def run(encoding: str, rounds: int, users: int) -> Outcome:
             result = run_task(inputs, kind, engine, lambda _: None, time.monotonic)
             data = encode_update(result.delta, encoding)
             size = len(data)
-            total.add(decode_update(data, encoding, len(model)), result.metrics.examples)
+            total.add_update(clipped_parts(data, encoding, len(model)), result.metrics.examples)
         updated = total.applied_to(model)
         if number == 1:
             first = updated.astype(np.float64) - model

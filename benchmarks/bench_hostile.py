@@ -154,7 +154,7 @@ def next_model(model: Vector, updates: Sequence[Vector], multiple: float | None)
     total = FixedPointSum(len(model))
     for update, norm in zip(updates, norms, strict=True):
         factor = clip_factor(norm, limit)
-        total.add(update if factor is None else update * factor, IMAGES)
+        total.add_update([(slice(0, len(model)), update if factor is None else update * factor)], IMAGES)
     return total.applied_to(model)
 
 

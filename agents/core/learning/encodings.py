@@ -35,7 +35,6 @@ from typing import overload
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.fixed_point import UpdatePart, UpdateShapeError
 from fedbus.agents.core.learning.limits import NonFiniteUpdateError, check_magnitude, clip_factor, not_finite
 from fedbus.bus.errors import FedbusError
 
@@ -46,6 +45,14 @@ HALF_MAX = 65504.0
 _FRACTION = re.compile(r"topk:((?:0|1)(?:\.[0-9]{1,9})?)")
 
 Buffer = bytes | bytearray | memoryview | NDArray[np.uint8]
+UpdatePart = tuple[slice | NDArray[np.uint32], NDArray[np.float32]]
+"""A part of an update: its coordinates, as a slice or as distinct indices, and its values."""
+
+
+class UpdateShapeError(FedbusError):
+    """An update does not fit the model: the number or type of its values is wrong, or its indices are."""
+
+    code = "shape"
 
 
 class UpdateSizeError(FedbusError):

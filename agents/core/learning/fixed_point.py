@@ -21,6 +21,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, UpdateShapeError
 from fedbus.agents.core.learning.limits import FRACTION_BITS, finite_largest
 from fedbus.bus.errors import FedbusError
 
@@ -38,20 +39,12 @@ _ROUNDER = 1.5 * 2.0**52
 """Adding this to a float64 between -2**51 and 2**51 rounds it to an integer, ties to even, in the lowest bits."""
 _ROUNDER_BITS = int(np.float64(_ROUNDER).view(np.int64))
 """The bits of ``_ROUNDER`` as an integer. Subtracting them from the bits of the sum leaves the rounded integer."""
-UpdatePart = tuple[slice | NDArray[np.uint32], NDArray[np.float32]]
-"""A part of an update: its coordinates, as a slice or as distinct indices, and its values."""
 
 
 class AggregationOverflowError(FedbusError):
     """The weighted sum of the updates could exceed 64 bits, or a weight is out of range."""
 
     code = "aggregation_overflow"
-
-
-class UpdateShapeError(FedbusError):
-    """An update does not fit the model: the number or type of its values is wrong, or its indices are."""
-
-    code = "shape"
 
 
 class FixedPointSum:
@@ -71,20 +64,6 @@ class FixedPointSum:
         self._magnitude = 0.0
         self._scratch = _aligned(_THREADS, max(1, min(size, _BLOCK)))
 
-    def add(self, delta: NDArray[np.float32], weight: int) -> None:
-        """Add one update.
-
-        Args:
-            delta: float32 [size].
-            weight: 0 to ``MAX_WEIGHT``, usually the user's number of examples.
-
-        Raises:
-            UpdateShapeError: ``delta`` has the wrong shape or type.
-            NonFiniteUpdateError: a value is NaN or infinite; nothing was added.
-            AggregationOverflowError: the sum could exceed 64 bits, or ``weight`` is out of range; nothing was added.
-        """
-        self.add_update(_blocks(self._checked(delta)), weight)
-
     def add_update(self, parts: Sequence[UpdatePart], weight: int) -> None:
         """Add one update that is read part by part, by several threads if it is large.
 
@@ -94,11 +73,12 @@ class FixedPointSum:
         Args:
             parts: the update. Coordinates occur at most once, and those that do not occur are zero. Threads read
                 different parts at the same time.
-            weight: as for ``add``.
+            weight: 0 to ``MAX_WEIGHT``, usually the user's number of examples.
 
         Raises:
-            FedbusError: the errors of ``add``, and those of reading a part. If several parts are invalid, this is the
-                error of the first one.
+            AggregationOverflowError: the sum could exceed 64 bits, or ``weight`` is out of range; nothing was added.
+            FedbusError: a part cannot be read, or has a NaN or an infinity; nothing was added. If several parts are
+                invalid, this is the error of the first one.
         """
         # Raises the error for an invalid weight before anything is added.
         self._magnitude_of(0.0, weight)
@@ -120,7 +100,7 @@ class FixedPointSum:
     def add_rows(self, deltas: NDArray[np.float32], weights: Sequence[int], largest: float) -> bool:
         """Add several updates at once, which is much faster than one by one if they are small.
 
-        The sum is the same as after ``add`` for each.
+        The sum is the same as after ``add_update`` for each.
 
         Args:
             deltas: float32 [updates, size].
@@ -153,11 +133,7 @@ class FixedPointSum:
         self.updates += len(weights)
         return True
 
-    def remove(self, delta: NDArray[np.float32], weight: int) -> None:
-        """Subtract an update that was added before, exactly."""
-        self.remove_update(_blocks(self._checked(delta)), weight)
-
-    def remove_update(self, parts: Sequence[UpdatePart], weight: int) -> None:
+    def remove(self, parts: Sequence[UpdatePart], weight: int) -> None:
         """Subtract an update that ``add_update`` added, exactly."""
         largest = 0.0
         for where, values in parts:
@@ -169,11 +145,11 @@ class FixedPointSum:
         self.updates -= 1
 
     @property
-    def total(self) -> NDArray[np.int64]:
-        """The sum, int64 [size], for ``merge`` in another instance. Adding or removing updates changes this array."""
-        return self._total
+    def total(self) -> memoryview:
+        """The sum as little-endian int64 [size], for ``merge`` in another instance. Later updates change it."""
+        return self._total.astype("<i8", copy=False).data.cast("B")
 
-    def merge(self, total: NDArray[np.int64], weights: Sequence[int], largest: float) -> None:
+    def merge(self, total: Buffer, weights: Sequence[int], largest: float) -> None:
         """Add the ``total`` of another instance.
 
         Args:
@@ -184,11 +160,12 @@ class FixedPointSum:
             UpdateShapeError: ``total`` has another size.
             AggregationOverflowError: the sum could exceed 64 bits, or a weight is out of range; nothing was added.
         """
-        if total.shape != (self.size,):
-            raise UpdateShapeError(f"a partial sum of {total.size} parameters cannot join one of {self.size}")
+        values = np.frombuffer(total, np.uint8).view("<i8")
+        if values.size != self.size:
+            raise UpdateShapeError(f"a partial sum of {values.size} parameters cannot join one of {self.size}")
         magnitude = sum(self._magnitude_of(largest, weight) for weight in weights)
         self._check_bound(self._magnitude + magnitude)
-        self._total += total
+        self._total += values
         self._magnitude += magnitude
         self.weight += sum(weights)
         self.updates += len(weights)
@@ -215,11 +192,6 @@ class FixedPointSum:
             else:
                 model[block] = parent[block].astype(np.float64) + self._total[block] / divisor
         return model
-
-    def _checked(self, delta: NDArray[np.float32]) -> NDArray[np.float32]:
-        if delta.shape != (self.size,) or delta.dtype != np.float32:
-            raise UpdateShapeError(f"an update has {self.size} float32 parameters, not {delta.shape} {delta.dtype}")
-        return delta
 
     def _magnitude_of(self, largest: float, weight: int) -> float:
         """Return an upper bound on what an update adds to any coordinate of the sum, in units of the sum's last bit."""
@@ -309,11 +281,6 @@ def _aligned(rows: int, columns: int) -> NDArray[np.float64]:
     memory = np.empty(8 * rows * columns + 64, np.uint8)
     start = -memory.ctypes.data % 64
     return memory[start : start + 8 * rows * columns].view(np.float64).reshape(rows, columns)
-
-
-def _blocks(delta: NDArray[np.float32]) -> list[UpdatePart]:
-    slices = [slice(start, min(start + _BLOCK, delta.size)) for start in range(0, delta.size, _BLOCK)]
-    return [(block, delta[block]) for block in slices]
 
 
 def inputs_digest(inputs: Iterable[tuple[str, str, int]]) -> str:

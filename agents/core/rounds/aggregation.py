@@ -14,8 +14,8 @@ from itertools import islice
 
 import numpy as np
 
-from fedbus.agents.core.learning.encodings import Buffer, clipped_parts
-from fedbus.agents.core.learning.fixed_point import UpdatePart, inputs_digest
+from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, clipped_parts
+from fedbus.agents.core.learning.fixed_point import inputs_digest
 from fedbus.agents.core.learning.selection import ExampleCounts, steps_taken
 from fedbus.agents.core.rounds.asynchronous import round_state
 from fedbus.agents.core.rounds.attacks.forging import under_attack

@@ -15,8 +15,8 @@ from typing import overload
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.encodings import Buffer
-from fedbus.agents.core.learning.fixed_point import FixedPointSum, UpdatePart
+from fedbus.agents.core.learning.encodings import Buffer, UpdatePart
+from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.limits import finite_largest
 from fedbus.agents.core.strategies.strategy import Parts, Strategy, Vector
 
@@ -48,34 +48,21 @@ class RunningMean:
         self._sum.add_update(parts, weight)
 
     def add_rows(self, deltas: NDArray[np.float32], weights: Sequence[int], largest: float) -> bool:
-        """Add several small updates at once, float32 [updates, parameters]. Return False if none was added.
-
-        Args:
-            largest: the largest allowed magnitude of a value.
-        """
+        """Add several small updates at once, or return False: see ``FixedPointSum.add_rows``."""
         return self._sum.add_rows(deltas, weights, largest)
 
     def remove(self, parts: Parts, weight: int) -> None:
         """Subtract an update that was added before. The sum is then the same as if it had never been added."""
-        self._sum.remove_update(parts, weight)
+        self._sum.remove(parts, weight)
 
     @property
     def total(self) -> memoryview:
         """The partial sum that another aggregator can ``merge``: one little-endian 64-bit integer per parameter."""
-        return self._sum.total.astype("<i8", copy=False).data.cast("B")
+        return self._sum.total
 
     def merge(self, total: Buffer, weights: Sequence[int], largest: float) -> None:
-        """Add the partial sum ``total`` of another mean.
-
-        Args:
-            weights: the weights of the updates in that sum.
-            largest: an upper bound on the magnitude of every value in these updates.
-
-        Raises:
-            FedbusError: ``total`` is for another number of parameters, or the sum could overflow; nothing was added.
-        """
-        raw = np.frombuffer(total, np.uint8)
-        self._sum.merge(raw.view("<i8"), weights, largest)
+        """Add the partial sum ``total`` of another mean: see ``FixedPointSum.merge``."""
+        self._sum.merge(total, weights, largest)
 
     def added_to(self, parent: Vector, out: Vector) -> None:
         """Write ``parent`` plus the mean to ``out``, added in float64 and rounded to float32 once."""

@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import SerializerFunctionWrapHandler, model_serializer
 
-from fedbus.agents.core.learning.fixed_point import UpdatePart
+from fedbus.agents.core.learning.encodings import UpdatePart
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Frozen
 

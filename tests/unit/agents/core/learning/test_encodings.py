@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.encodings import (
     BLOCK,
     UnknownEncodingError,
+    UpdateShapeError,
     UpdateSizeError,
     clipped_parts,
     decode_update,
@@ -25,8 +26,8 @@ from fedbus.agents.core.learning.encodings import (
     encoded_size,
     update_norm,
 )
-from fedbus.agents.core.learning.fixed_point import FixedPointSum, UpdateShapeError
 from fedbus.agents.core.learning.limits import NonFiniteUpdateError, UpdateMagnitudeError
+from tests.unit.agents.core.vectors import VectorSum
 
 ENCODINGS = ["float32", "float16", "int8", "topk:0.1", "topk:1", "topk:0.000000001"]
 SIZES = [0, 1, 2, 999, BLOCK - 1, BLOCK, BLOCK + 1, 256 * BLOCK + 3]
@@ -130,7 +131,7 @@ def test_bytes_that_decode_to_a_non_finite_value_are_rejected(encoding: str, dat
     with pytest.raises(NonFiniteUpdateError):
         update_norm(data, encoding, 2)
     with pytest.raises(NonFiniteUpdateError):
-        FixedPointSum(2).add_update(clipped_parts(data, encoding, 2, check=False), 1)
+        VectorSum(2).add_update(clipped_parts(data, encoding, 2, check=False), 1)
 
 
 def test_every_half_precision_float_is_decoded_exactly_or_rejected() -> None:
@@ -217,10 +218,10 @@ def test_the_largest_allowed_value_is_accepted_and_a_larger_one_rejected(encodin
     top = float(np.abs(decode_update(data, encoding, n)).max())
     below = float(np.nextafter(np.float32(top), np.float32(0)))
     assert update_norm(data, encoding, n, largest=top) == update_norm(data, encoding, n)
-    FixedPointSum(n).add_update(clipped_parts(data, encoding, n, largest=top, check=False), 1)
+    VectorSum(n).add_update(clipped_parts(data, encoding, n, largest=top, check=False), 1)
     with pytest.raises(UpdateMagnitudeError):
         update_norm(data, encoding, n, largest=below)
-    running_sum, empty = FixedPointSum(n), np.zeros(n, np.float32)
+    running_sum, empty = VectorSum(n), np.zeros(n, np.float32)
     with pytest.raises(UpdateMagnitudeError):
         running_sum.add_update(clipped_parts(data, encoding, n, largest=below, check=False), 1)
     running_sum.add(empty, 1)
@@ -232,9 +233,9 @@ def test_clipping_with_a_known_norm_gives_the_same_bits(encoding: str) -> None:
     n = 256 * BLOCK + 77
     data = encode_update(a_delta(n), encoding)
     norm = update_norm(data, encoding, n)
-    clipped = FixedPointSum(n)
+    clipped = VectorSum(n)
     clipped.add_update(clipped_parts(data, encoding, n, norm / 3, norm=norm), 1)
-    expected = FixedPointSum(n)
+    expected = VectorSum(n)
     expected.add(decode_update(data, encoding, n, clip_norm=norm / 3), 1)
     parent = np.zeros(n, np.float32)
     assert clipped.applied_to(parent).tobytes() == expected.applied_to(parent).tobytes()

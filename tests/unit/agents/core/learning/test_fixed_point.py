@@ -12,14 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.agents.core.learning.fixed_point import (
-    MAX_WEIGHT,
-    AggregationOverflowError,
-    FixedPointSum,
-    UpdatePart,
-    UpdateShapeError,
-    inputs_digest,
-)
+from fedbus.agents.core.learning.encodings import UpdatePart, UpdateShapeError
+from fedbus.agents.core.learning.fixed_point import MAX_WEIGHT, AggregationOverflowError, inputs_digest
 from fedbus.agents.core.learning.limits import (
     NonFiniteUpdateError,
     UpdateMagnitudeError,
@@ -27,15 +21,15 @@ from fedbus.agents.core.learning.limits import (
     largest_magnitude,
     value_bound,
 )
-from tests.unit.agents.core.vectors import vectors
+from tests.unit.agents.core.vectors import VectorSum, parts_of, vectors
 
 DELTAS = vectors(5)
 FINITE = vectors(3, bits=17) | vectors(3, bits=-17)
 UPDATES = st.lists(st.tuples(DELTAS, st.integers(0, 1000)), min_size=1, max_size=6)
 
 
-def total(updates: list[tuple[np.ndarray, int]]) -> FixedPointSum:
-    running_sum = FixedPointSum(5)
+def total(updates: list[tuple[np.ndarray, int]]) -> VectorSum:
+    running_sum = VectorSum(5)
     for delta, weight in updates:
         running_sum.add(delta, weight)
     return running_sum
@@ -62,7 +56,7 @@ def test_partial_sums_merge_to_the_same_bits(updates, cut) -> None:
 def test_removing_an_update_leaves_no_trace(updates, delta, weight) -> None:
     running_sum = total(updates)
     running_sum.add(delta, weight)
-    running_sum.remove(delta, weight)
+    running_sum.remove(parts_of(delta), weight)
     parent = np.zeros(5, np.float32)
     assert running_sum.applied_to(parent).tobytes() == total(updates).applied_to(parent).tobytes()
 
@@ -84,7 +78,7 @@ def test_a_round_without_weight_leaves_the_parent() -> None:
 def test_the_result_does_not_depend_on_blocks() -> None:
     size = 3 * 2**15 + 7
     delta = np.random.default_rng(0).normal(size=size).astype(np.float32)
-    running_sum = FixedPointSum(size)
+    running_sum = VectorSum(size)
     running_sum.add(delta, 3)
     np.testing.assert_allclose(running_sum.applied_to(np.zeros(size, np.float32)), delta, rtol=1e-6, atol=1e-9)
 
@@ -100,15 +94,8 @@ def test_an_update_with_a_non_finite_value_is_rejected_and_not_added(bad: float)
     assert (running_sum.applied_to(np.zeros(5, np.float32)) == 1).all()
 
 
-def test_an_update_of_another_shape_or_type_is_rejected() -> None:
-    running_sum = FixedPointSum(5)
-    for bad in (np.zeros(4, np.float32), np.zeros(5, np.float64)):
-        with pytest.raises(UpdateShapeError):
-            running_sum.add(bad, 1)
-
-
 def test_the_overflow_bound_is_checked_before_anything_is_added() -> None:
-    running_sum = FixedPointSum(1)
+    running_sum = VectorSum(1)
     running_sum.add(np.full(1, 2.0**30, np.float32), 1)
     with pytest.raises(AggregationOverflowError):
         running_sum.add(np.full(1, 2.0**30, np.float32), 1)
@@ -116,7 +103,7 @@ def test_the_overflow_bound_is_checked_before_anything_is_added() -> None:
 
 
 def test_the_sum_goes_up_to_the_bound_exactly() -> None:
-    running_sum, top = FixedPointSum(1), np.float32(2.0**31 - 128)
+    running_sum, top = VectorSum(1), np.float32(2.0**31 - 128)
     with pytest.raises(AggregationOverflowError):
         running_sum.add(np.full(1, 2.0**31, np.float32), 1)
     running_sum.add(np.full(1, -top), 1)
@@ -128,16 +115,16 @@ def test_the_sum_goes_up_to_the_bound_exactly() -> None:
 
 
 def test_an_update_beyond_half_of_the_bound_can_be_removed() -> None:
-    running_sum, large = FixedPointSum(1), np.full(1, 1.5 * 2.0**30, np.float32)
+    running_sum, large = VectorSum(1), np.full(1, 1.5 * 2.0**30, np.float32)
     running_sum.add(large, 1)
-    running_sum.remove(large, 1)
+    running_sum.remove(parts_of(large), 1)
     running_sum.add(-large, 1)
     assert running_sum.applied_to(np.zeros(1, np.float32)) == -large
 
 
 @given(st.lists(st.tuples(FINITE, st.integers(0, 2**10) | st.integers(2**28, MAX_WEIGHT)), min_size=1, max_size=4))
 def test_each_value_is_rounded_to_the_nearest_integer_and_halves_to_even(updates) -> None:
-    running_sum, exact, weights = FixedPointSum(3), [0, 0, 0], 0
+    running_sum, exact, weights = VectorSum(3), [0, 0, 0], 0
     for delta, weight in updates:
         # Its opposite, a little less, leaves the last bits alone.
         for values in (delta, np.nextafter(-delta, np.float32(0))):
@@ -160,13 +147,13 @@ def test_several_threads_compute_the_same_bits_as_one() -> None:
     deltas = [
         np.random.default_rng(seed).normal(size=count * step + 5).astype(np.float32) * 10.0**seed for seed in range(3)
     ]
-    whole = FixedPointSum(deltas[0].size)
+    whole = VectorSum(deltas[0].size)
     for weight, delta in enumerate(deltas, 1):
         whole.add(delta, weight)
     model = whole.applied_to(np.zeros(whole.size, np.float32))
     for start in range(0, whole.size, step):
         pieces = [delta[start : start + step] for delta in deltas]
-        running_sum = FixedPointSum(pieces[0].size)
+        running_sum = VectorSum(pieces[0].size)
         for weight, piece in enumerate(pieces, 1):
             running_sum.add(piece, weight)
         alone = running_sum.applied_to(np.zeros(running_sum.size, np.float32))
@@ -200,7 +187,7 @@ VALUES = vectors(COUNT).map(lambda values: values.tolist())
 
 @given(VALUES)
 def test_each_part_is_read_once_and_the_order_of_threads_does_not_matter(values) -> None:
-    parts, running_sum, other = Read(values), FixedPointSum(COUNT), FixedPointSum(COUNT)
+    parts, running_sum, other = Read(values), VectorSum(COUNT), VectorSum(COUNT)
     running_sum.add_update(parts, 3)
     other.add(np.array(values, np.float32), 3)
     assert parts.reads == [1] * COUNT
@@ -213,7 +200,7 @@ INVALID = st.sampled_from([np.nan, np.inf, -np.inf, 2.0**31, 3e38, UpdateShapeEr
 
 @given(VALUES, VALUES, st.dictionaries(st.integers(0, COUNT - 1), INVALID, min_size=1, max_size=3))
 def test_an_update_with_an_invalid_part_leaves_the_sum_unchanged(before, values, wrong) -> None:
-    running_sum, parent = FixedPointSum(COUNT), np.zeros(COUNT, np.float32)
+    running_sum, parent = VectorSum(COUNT), np.zeros(COUNT, np.float32)
     running_sum.add(np.array(before, np.float32), 7)
     model = running_sum.applied_to(parent)
     parts = Read([wrong.get(index, value) for index, value in enumerate(values)])
@@ -221,9 +208,9 @@ def test_an_update_with_an_invalid_part_leaves_the_sum_unchanged(before, values,
         running_sum.add_update(parts, 2)
     assert (running_sum.weight, running_sum.updates) == (7, 1)
     assert running_sum.applied_to(parent).tobytes() == model.tobytes()
-    running_sum.remove(np.array(before, np.float32), 7)
+    running_sum.remove(parts_of(np.array(before, np.float32)), 7)
     running_sum.add(np.array(values, np.float32), 2)
-    alone = FixedPointSum(COUNT)
+    alone = VectorSum(COUNT)
     alone.add(np.array(values, np.float32), 2)
     assert running_sum.applied_to(parent).tobytes() == alone.applied_to(parent).tobytes()
 
@@ -235,15 +222,15 @@ def test_of_several_errors_that_of_the_first_part_is_raised(first: int) -> None:
     contents[first] = UpdateShapeError("the first")
     contents[first + 1 :: 3] = [np.nan] * len(contents[first + 1 :: 3])
     with pytest.raises(UpdateShapeError, match="the first"):
-        FixedPointSum(COUNT).add_update(Read(contents), 1)
+        VectorSum(COUNT).add_update(Read(contents), 1)
 
 
 def test_the_largest_weight_is_accepted_and_one_more_is_not() -> None:
     tiny = np.full(1, 1e-3, np.float32)
-    FixedPointSum(1).add(tiny, MAX_WEIGHT)
+    VectorSum(1).add(tiny, MAX_WEIGHT)
     for weight in (MAX_WEIGHT + 1, -1):
         with pytest.raises(AggregationOverflowError):
-            FixedPointSum(1).add(tiny, weight)
+            VectorSum(1).add(tiny, weight)
 
 
 def test_the_largest_magnitude_considers_negative_values_and_nan() -> None:
@@ -269,7 +256,7 @@ def test_a_full_round_of_updates_at_the_bound_fits_the_sum(updates: int, weight:
     value = np.full(1, sign * bound, np.float32)
     assert float(abs(value[0])) == bound
     check_magnitude(value, bound)
-    running_sum = FixedPointSum(1)
+    running_sum = VectorSum(1)
     for _ in range(min(updates, 1000)):
         running_sum.add(value, min(MAX_WEIGHT, weight * updates // min(updates, 1000)))
     assert running_sum.applied_to(np.zeros(1, np.float32)) == value

@@ -12,7 +12,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.limits import clip_factor, median_limit, value_bound
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed
@@ -32,6 +31,7 @@ from tests.builders import (
     submitted,
 )
 from tests.faulty_strategy import FAULTS, NAME, Faulty
+from tests.unit.agents.core.vectors import VectorSum
 
 HONEST = [np.float32([1, 0, 0, 0]), np.float32([0, 2, 0, 0]), np.float32([0, 0, 3, 0]), np.zeros(4, np.float32)]
 HUGE = np.full(PARAMETERS, 1e3, np.float32)
@@ -124,7 +124,7 @@ def test_only_updates_above_the_limit_are_clipped() -> None:
     assert given.add(aggregation) == 5
     given.close(aggregation)
     assert (aggregation.limit.norm, given.add(aggregation), aggregation.wanted()) == (6.0, 1, [])
-    total, factor = FixedPointSum(PARAMETERS), clip_factor(2000.0, 6.0)
+    total, factor = VectorSum(PARAMETERS), clip_factor(2000.0, 6.0)
     for delta in (*HONEST, HUGE * factor):
         total.add(delta, 2)
     assert given.bits(aggregation) == total.applied_to(BASE).tobytes()

@@ -15,7 +15,6 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.encodings import decode_update, encode_update
-from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.limits import NonFiniteUpdateError
 from fedbus.agents.core.learning.local_method import LocalMethod, StepCorrection, UserVectors
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
@@ -38,7 +37,7 @@ from tests.builders import (
     strategies_for_any_model,
     submitted,
 )
-from tests.unit.agents.core.vectors import vectors
+from tests.unit.agents.core.vectors import VectorSum, vectors
 
 STRATEGIES = strategies_for_any_model()
 SIZE = 7
@@ -150,7 +149,7 @@ def test_a_round_whose_updates_have_no_weight_leaves_model_and_state_as_they_are
 
 @given(updates=UPDATES)
 def test_fedavg_is_the_weighted_mean_of_the_fixed_point_sum(updates: Updates) -> None:
-    total = FixedPointSum(SIZE)
+    total = VectorSum(SIZE)
     for delta, weight in updates:
         total.add(delta, weight)
     result = made(settings_for("fedavg"), updates)
