@@ -12,7 +12,6 @@ import logging
 import math
 import random
 import time
-from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
@@ -24,6 +23,7 @@ from transformers.utils.logging import disable_progress_bar
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
+from fedbus.artifacts.model_input import class_settings
 from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
@@ -31,25 +31,20 @@ from fedbus.data.fashion_mnist_source import CLASSES, DEFAULT_SOURCE, load_split
 
 MEAN, STD = (0.5,), (0.5,)
 RARE_CLASSES = (CLASSES.index("sneaker"), CLASSES.index("bag"))
+POOL = (range(40_000), range(42_000, 60_000))
+"""The Fashion-MNIST images to choose from: all but those of the sample's users."""
+RARE_IMAGES = 15
+"""Number of images of each rare class that the base model is trained on."""
+_EPOCHS, _BATCH, _RATE, _SEED = 11, 64, 2e-3, 0
+DEFAULT_DIRECTORY = Path(__file__).parent / "default"
+OPTIONS = BuildOptions(mode="lora:8", optimizer="sgd", learning_rate=0.05, label_smoothing=0.1)
+# Ranges of test images. Use A to choose settings, and B only to report the final accuracy.
+HELD_OUT = {"A": slice(0, 2_000), "B": slice(2_000, 4_000)}
+COMMAND = "python -m fedbus.artifacts.default_task"
+_LICENCE = "MIT"
 
 
 log = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True)
-class BaseTraining:
-    """Settings of the base training. The defaults are those of the shipped model.
-
-    `pool` has the Fashion-MNIST images to choose from: all but those of the sample's users. `rare_images` is the number
-    kept of each rare class.
-    """
-
-    pool: tuple[range, ...] = (range(40_000), range(42_000, 60_000))
-    rare_images: int = 15
-    epochs: int = 11
-    batch: int = 64
-    learning_rate: float = 2e-3
-    seed: int = 0
 
 
 def base_config() -> ViTConfig:
@@ -64,49 +59,44 @@ def base_config() -> ViTConfig:
         intermediate_size=128,
         hidden_dropout_prob=0.0,
         attention_probs_dropout_prob=0.0,
-        id2label=dict(enumerate(CLASSES)),
-        label2id={name: index for index, name in enumerate(CLASSES)},
+        **class_settings(CLASSES),
     )
 
 
-def base_indices(labels: NDArray[np.int64], settings: BaseTraining) -> NDArray[np.int64]:
-    """Return the indices of the images in `pool`, with only the first `rare_images` of each rare class."""
-    pool = np.concatenate([np.arange(part.start, part.stop) for part in settings.pool])
+def base_indices(labels: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Return the indices of the images in `POOL`, with only the first `RARE_IMAGES` of each rare class."""
+    pool = np.concatenate([np.arange(part.start, part.stop) for part in POOL])
     keep = np.ones(len(pool), dtype=bool)
     for label in RARE_CLASSES:
-        keep[np.flatnonzero(labels[pool] == label)[settings.rare_images :]] = False
+        keep[np.flatnonzero(labels[pool] == label)[RARE_IMAGES:]] = False
     return pool[keep]
 
 
-def train_base(
-    settings: BaseTraining,
-    *,
-    source: Path = DEFAULT_SOURCE,
-) -> ViTForImageClassification:
+def train_base(source: Path) -> ViTForImageClassification:
     """Return the trained base model in eval mode, after about ten minutes on one thread.
 
-    The result is reproducible for the same settings, images, type of CPU, and versions of torch and transformers. All
+    The result is reproducible for the same images, type of CPU, and versions of torch and transformers. All
     random numbers are seeded, and a single thread fixes the order of floating-point sums. Afterwards, torch remains set
     to one thread and deterministic algorithms.
     """
     torch.set_num_threads(1)
     torch.use_deterministic_algorithms(True)
-    random.seed(settings.seed)
-    torch.manual_seed(settings.seed)
+    random.seed(_SEED)
+    torch.manual_seed(_SEED)
     split = load_split("train", source)
-    chosen = base_indices(split.labels, settings)
+    chosen = base_indices(split.labels)
     images = torch.from_numpy(to_pixel_values(split.images[chosen], pixel_table(MEAN, STD)))
     labels = torch.from_numpy(split.labels[chosen])
     model = ViTForImageClassification(base_config())
     model.train()
-    optimizer = torch.optim.AdamW(model.parameters(), lr=settings.learning_rate)
-    steps = settings.epochs * math.ceil(len(labels) / settings.batch)
+    optimizer = torch.optim.AdamW(model.parameters(), lr=_RATE)
+    steps = _EPOCHS * math.ceil(len(labels) / _BATCH)
     schedule = torch.optim.lr_scheduler.CosineAnnealingLR(optimizer, steps)
-    order = torch.Generator().manual_seed(settings.seed)
+    order = torch.Generator().manual_seed(_SEED)
     started = time.monotonic()
-    for epoch in range(settings.epochs):
+    for epoch in range(_EPOCHS):
         total = 0.0
-        for batch in torch.randperm(len(labels), generator=order).split(settings.batch):
+        for batch in torch.randperm(len(labels), generator=order).split(_BATCH):
             loss = torch.nn.functional.cross_entropy(model(pixel_values=images[batch]).logits, labels[batch])
             optimizer.zero_grad()
             loss.backward()
@@ -114,21 +104,13 @@ def train_base(
             schedule.step()
             total += loss.item() * len(batch)
         elapsed = time.monotonic() - started
-        log.info("epoch %d/%d: loss %.4f, %.0f s", epoch + 1, settings.epochs, total / len(labels), elapsed)
+        log.info("epoch %d/%d: loss %.4f, %.0f s", epoch + 1, _EPOCHS, total / len(labels), elapsed)
     return model.eval()
-
-
-DEFAULT_DIRECTORY = Path(__file__).parent / "default"
-OPTIONS = BuildOptions(mode="lora:8", optimizer="sgd", learning_rate=0.05, label_smoothing=0.1)
-# Ranges of test images. Use A to choose settings, and B only to report the final accuracy.
-HELD_OUT = {"A": slice(0, 2_000), "B": slice(2_000, 4_000)}
-COMMAND = "python -m fedbus.artifacts.default_task"
-_LICENCE = "MIT"
 
 
 def write_base(directory: Path, source: Path) -> None:
     """Train the base model and write it with its processor settings in Hugging Face's layout."""
-    model = train_base(BaseTraining(), source=source)
+    model = train_base(source)
     disable_progress_bar()
     model.save_pretrained(directory)
     # safetensors creates files that only their owner can read.
@@ -165,7 +147,7 @@ def main() -> None:
     folder = arguments.directory / "base"
     if not arguments.keep_base:
         write_base(folder, arguments.source)
-    loaded = load_base(str(folder), licence=_LICENCE)
+    loaded = load_base(str(folder))
     base = BaseModel(
         loaded.model, "fashion-vit", loaded.mean, loaded.std, _LICENCE, {**loaded.origin, "source": "base"}
     )

@@ -5,6 +5,7 @@ A *role*, such as ``step``, is the key of a file in the manifest.
 
 from __future__ import annotations
 
+import math
 from pathlib import Path, PurePosixPath
 from typing import Annotated, Literal, Self
 
@@ -47,9 +48,6 @@ TOKENIZER = "tokenizer"
 _FORWARD_BYTES = 8 * 1024 * 1024
 # Largest number of examples in a forward pass. Larger batches are not faster, and users may have 50,000 examples.
 _FORWARD_EXAMPLES = 1_000
-# File roles that the engine ort-training opens: the optimizer model, and those in _SPLIT if the manifest has a frozen
-# backbone in `prefix`, otherwise those in _WHOLE.
-_OPTIMIZER = "optimizer_model"
 _WHOLE = ("training_model", "eval_model", "checkpoint")
 _SPLIT = ("prefix_model", "suffix_training_model", "suffix_eval_model", "suffix_checkpoint")
 _Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,63}$")]
@@ -62,7 +60,7 @@ class OptimizerFacts(Frozen):
 
     A stateless optimizer keeps nothing between steps, so an engine can use one session for the tasks of many users. The
     engine `ort-training` reads the learning rate from the optimizer model's float32 initializer
-    `learning_rate_initializer`, which can be replaced (`fedbus.artifacts.engines.ort_training`).
+    `learning_rate_initializer`, which a task can replace.
     """
 
     kind: Literal["sgd", "momentum", "adamw"]
@@ -84,10 +82,12 @@ class TrainableTensor(Frozen):
     @property
     def count(self) -> int:
         """Number of elements."""
-        product = 1
-        for extent in self.shape:
-            product *= extent
-        return product
+        return math.prod(self.shape)
+
+    @property
+    def span(self) -> slice:
+        """Positions of the elements in the parameter buffer."""
+        return slice(self.offset, self.offset + self.count)
 
 
 class ArtifactFile(Frozen):
@@ -119,7 +119,7 @@ def _without_null(files: object) -> object:
 class BackboneSpec(Frozen):
     """The frozen backbone for the engine `ort-training`: the layers before the first trained one.
 
-    `shape` is that of its activations for one image, float32. `input` and `output` are the names of its input and
+    `shape` is that of its activations for one example, float32. `input` and `output` are the names of its input and
     output in the ONNX model.
     """
 
@@ -211,7 +211,7 @@ class ArtifactManifest(Frozen):
 
     The engine `ort-training` opens a training model, eval model, checkpoint and optimizer model. For a model with a
     frozen backbone, it opens `prefix_model` (the backbone, for inference) and three `suffix_` files instead of the
-    first three. The backbone then needs to run only once for each image.
+    first three. The backbone then needs to run only once for each example.
     """
 
     version: Literal[1]
@@ -281,7 +281,7 @@ class ArtifactManifest(Frozen):
         """
         if self.engines:
             return self.engines
-        roles = (*(_WHOLE if self.prefix is None else _SPLIT), _OPTIMIZER)
+        roles = training_roles(split=self.prefix is not None)
         return {ORT_TRAINING: roles} if self.files.keys() >= set(roles) else {}
 
     def files_of(self, engine: str) -> dict[str, ArtifactFile]:
@@ -309,6 +309,11 @@ class ArtifactManifest(Frozen):
         return self
 
 
+def training_roles(*, split: bool) -> tuple[str, ...]:
+    """Return the roles of the files that the engine `ort-training` opens, with or without a separate backbone."""
+    return *(_SPLIT if split else _WHOLE), "optimizer_model"
+
+
 def load_manifest(directory: Path, *, verify: bool = True) -> ArtifactManifest:
     """Return the manifest of an artifact folder. With `verify`, first check the size and SHA-256 of each file.
 
@@ -334,12 +339,6 @@ def load_manifest(directory: Path, *, verify: bool = True) -> ArtifactManifest:
 def artifact_paths(manifest: ArtifactManifest, directory: Path) -> dict[str, Path]:
     """Return the path of each file by its role, as engines take them."""
     return {role: directory / file.path for role, file in manifest.files.items()}
-
-
-def describe_file(directory: Path, name: str, media_type: str) -> ArtifactFile:
-    """Return the manifest entry of an existing file in the folder."""
-    path = directory / name
-    return ArtifactFile(path=name, size=path.stat().st_size, sha256=sha256_of(path), media_type=media_type)
 
 
 def _verify(directory: Path, file: ArtifactFile) -> None:

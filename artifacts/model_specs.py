@@ -134,4 +134,9 @@ class TextClassifierSpec(Frozen):
 
 
 ModelFacts = ImageSpec | VectorSpec | TextSpec | TextClassifierSpec
-"""Description of a model. Each task type has its own."""
+"""Description of a model. Each type of input has its own."""
+
+
+def quantity_in(model: ModelFacts) -> QuantitySpec | None:
+    """Return the quantity that a model estimates, or None for a model with classes."""
+    return model.quantity if isinstance(model, VectorSpec) else None

@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import Annotated, Literal
 
 from fedbus.artifacts.errors import ExportError, TrainModeError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ReducedAs
-from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
+from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 
 LORA_SCALE = 2.0
 """LoRA adds the low-rank product B A, multiplied by this factor, to a weight. `peft` calls it alpha / rank."""
@@ -71,53 +71,79 @@ MOMENTUM = 0.9
 
 
 BETAS, EPSILON = (0.9, 0.999), 1e-6
+"""AdamW's constants in all engines."""
+NORM_EPSILON = 1e-6
+"""Added to the gradient's norm so that clipping never divides by zero. onnxruntime's training build adds the same."""
 
 
 @dataclass(frozen=True)
-class UpdateRule:
-    """Settings of the parameter update. They become constants of the graph.
+class Option:
+    """Makes a setting an option of `fedbus artifacts build`.
 
-    `clip_norm` limits the L2 norm of the whole gradient. `proximal` is FedProx's mu, and 0 turns its term off.
+    Attributes:
+        flag: the name of the option, if it is not that of the setting.
+        least: the smallest value that the command accepts.
+        suggested: whether a suggested model has its own default.
     """
 
-    optimizer: OptimizerKind = "sgd"
-    weight_decay: float = 0.0
-    clip_norm: float | None = None
-    proximal: float = 0.0
+    help: str
+    flag: str = ""
+    least: int | None = None
+    suggested: bool = False
 
 
 @dataclass(frozen=True)
 class BuildOptions:
-    """Settings of an artifact build.
+    """Settings of an artifact build. Those of the optimizer become constants of the training step's graph.
 
     Attributes:
         mode: the parameters to train, such as "head" or "lora:8"; see `parse_mode`.
-        clip_norm: largest L2 norm of the whole gradient; None turns clipping off.
-        proximal: the weight mu of FedProx's proximal term, which keeps the parameters near those at the beginning of a
-            task; 0 turns it off.
+        prefix: storage format of the frozen backbone, the layers before the first trained one. It does not apply to the
+            files for `ort-training`.
         engines: the engines to write files for: `ort-training` is onnxruntime's training build, `step` is any
             onnxruntime package, and `step-half` is the same for GPUs that compute in float16. Files for `ort-training`
             are written only if that build is installed and supports the model, its loss and the optimizer. Files for
             `step-half` need those for `step`, and are left out if float16 is not accurate enough for the model.
-        prefix: storage format of the frozen backbone, the layers before the first trained one. It does not apply to the
-            files for `ort-training`.
+        exact_masks: the gradient of a ReLU is 0 where torch's is, even if the gradient that it gets there is infinite.
+            This takes more time, so the build sets it only for a model that needs it.
     """
 
     mode: str
-    optimizer: OptimizerKind = "sgd"
-    learning_rate: float = 0.03
-    weight_decay: float = 0.0
-    clip_norm: float | None = None
-    proximal: float = 0.0
-    label_smoothing: float = 0.0
-    seed: int = 0
+    optimizer: Annotated[
+        OptimizerKind,
+        Option("Optimizer of the training steps. Default: sgd, or what suits a suggested model.", suggested=True),
+    ] = "sgd"
+    learning_rate: Annotated[
+        float,
+        Option(
+            "Default learning rate. A run can set another one. Default: 0.03, or what suits a suggested model.",
+            suggested=True,
+        ),
+    ] = 0.03
+    weight_decay: Annotated[
+        float, Option("Decoupled weight decay. Each step multiplies parameters by 1 - learning rate * decay.", least=0)
+    ] = 0.0
+    clip_norm: Annotated[float | None, Option("Clip the gradient to this L2 norm. Default: no clipping.")] = None
+    proximal: Annotated[
+        float,
+        Option("Coefficient mu of FedProx, which keeps local models close to the round's model. 0: off.", least=0),
+    ] = 0.0
+    label_smoothing: Annotated[
+        float, Option("Label smoothing: fraction of the target probability spread over all classes.", least=0)
+    ] = 0.0
+    prefix: Annotated[
+        Literal["float32", ReducedAs],
+        Option("Precision of the frozen layers. float16 halves the download, int8 quarters it.", "--backbone-dtype"),
+    ] = "float32"
+    licence: Annotated[str | None, Option("Licence of the base model. Default: that of its model card.")] = None
+    seed: Annotated[int, Option("Random seed for the initial weights of LoRA and of a new head.", least=0)] = 0
     engines: tuple[str, ...] = (ORT_TRAINING, STEP, STEP_HALF)
-    prefix: Literal["float32"] | ReducedAs = "float32"
+    exact_masks: bool = False
 
     @property
-    def rule(self) -> UpdateRule:
-        """The optimizer settings that become part of the training step's graph."""
-        return UpdateRule(self.optimizer, self.weight_decay, self.clip_norm, self.proximal)
+    def reduced(self) -> ReducedAs | None:
+        """Storage format of the frozen backbone, or None for float32."""
+        return None if self.prefix == "float32" else self.prefix
 
 
 def check_options(options: BuildOptions) -> None:
@@ -137,7 +163,7 @@ def check_options(options: BuildOptions) -> None:
             hint="label smoothing must be in [0, 1), learning rate and clip norm positive, and weight decay and "
             "proximal term not negative",
         )
-    if options.prefix != "float32" and STEP not in options.engines:
+    if options.reduced and STEP not in options.engines:
         raise ExportError(f"only files for the engine {STEP!r} can store the frozen layers as {options.prefix}")
 
 
@@ -146,7 +172,7 @@ def options_for(model: ModelFacts, options: BuildOptions) -> BuildOptions:
 
     Raises ExportError for label smoothing if the model estimates a quantity.
     """
-    if not isinstance(model, VectorSpec) or model.quantity is None:
+    if quantity_in(model) is None:
         return options
     if options.label_smoothing:
         raise ExportError("label smoothing is for classes, and the labels are quantities", hint="leave it out")

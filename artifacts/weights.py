@@ -76,8 +76,7 @@ def read_weights(manifest: ArtifactManifest, files: Mapping[str, Path], trained:
             name: value for role in _FROZEN if role in files for name, value in _read_frozen(files[role]).items()
         }
     for tensor in manifest.trainable:
-        values = trained[tensor.offset : tensor.offset + tensor.count]
-        weights[tensor.name] = values.reshape(tensor.shape).astype(np.float32)
+        weights[tensor.name] = trained[tensor.span].reshape(tensor.shape).astype(np.float32)
     return weights
 
 

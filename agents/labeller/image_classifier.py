@@ -15,7 +15,6 @@ import torch
 from numpy.typing import NDArray
 from PIL import Image
 from transformers import AutoImageProcessor, AutoModelForImageClassification
-from transformers.utils.logging import disable_progress_bar
 
 from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import Answer
@@ -46,7 +45,6 @@ class ImageClassifier:
     """
 
     def __init__(self, source: str, classes: Sequence[str], min_probability: float) -> None:
-        disable_progress_bar()
         try:
             with loading(source):
                 self._processor = AutoImageProcessor.from_pretrained(source)

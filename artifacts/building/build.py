@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any, Protocol
@@ -28,11 +29,13 @@ from fedbus.artifacts.building.step.parity_check import (
     compare_reduced,
     find_weak_spots,
 )
+from fedbus.artifacts.building.step.trace import cross_entropy
 from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
 from fedbus.artifacts.building.training_files import can_train, check_training_files, write_training_files
 from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError, ExportError, SelfCheckError
+from fedbus.artifacts.graph_names import LABELS, LOGITS, LOSS, PIXELS
 from fedbus.artifacts.manifest import (
     MANIFEST_NAME,
     MAX_NAME,
@@ -44,15 +47,14 @@ from fedbus.artifacts.manifest import (
     ArtifactManifest,
     BuildInfo,
     OptimizerFacts,
-    ReducedAs,
-    ReducedPrefix,
     TrainableTensor,
     artifact_paths,
+    training_roles,
 )
-from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
+from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, quantity_in
 from fedbus.artifacts.normalisation import standardised_levels
 from fedbus.artifacts.options import BuildOptions, check_options, options_for, parse_mode
-from fedbus.artifacts.progress import repeating
+from fedbus.artifacts.progress import Stage, repeating
 
 # Packages whose versions the manifest records, because they affect the result of a build.
 _PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "onnxruntime-training-cpu")
@@ -65,7 +67,7 @@ _MANY_OPERATORS = 1000
 
 
 class Buildable(Protocol):
-    """A model that artifacts can be built from, such as ``base_model.BaseModel`` and ``user_model.Model``."""
+    """A model that artifacts can be built from, such as ``fedbus.Model``. The package ``sources`` has all of them."""
 
     @property
     def name(self) -> str:
@@ -96,12 +98,7 @@ class Buildable(Protocol):
 
 
 def build_artifacts(
-    base: Buildable,
-    options: BuildOptions,
-    directory: Path,
-    *,
-    command: str,
-    stage: Callable[[str], None] = lambda _: None,
+    base: Buildable, options: BuildOptions, directory: Path, *, command: str, stage: Stage = lambda _: None
 ) -> ArtifactManifest:
     """Write the artifacts of a model into a folder and return their manifest. The model itself is not changed.
 
@@ -127,21 +124,13 @@ def build_artifacts(
         try:
             return _build(base, options, directory, command, progress)
         except MaskedGradientError:
-            return _build(base, options, directory, command, progress, exact_masks=True)
+            return _build(base, replace(options, exact_masks=True), directory, command, progress)
 
 
-def _build(
-    base: Buildable,
-    options: BuildOptions,
-    directory: Path,
-    command: str,
-    stage: Callable[[str], None],
-    *,
-    exact_masks: bool = False,
-) -> ArtifactManifest:
+def _build(base: Buildable, options: BuildOptions, directory: Path, command: str, stage: Stage) -> ArtifactManifest:
     mode = parse_mode(options.mode)
     check_options(options)
-    check_module(base.module)
+    _check_module(base.module)
     # The 1 is a placeholder. The number of parameters is known only below, because LoRA adds some.
     declared = base.describe(1)
     inputs = _random_examples(declared, options.seed, _PARITY_EXAMPLES)
@@ -149,37 +138,33 @@ def _build(
     takes_tokens = isinstance(declared, TextSpec | TextClassifierSpec)
     model = TrainableModel(base.module, mode, seed=options.seed, tokens=takes_tokens, example=example).eval()
     spec = base.describe(sum(parameter.numel() for _, parameter in model.plain_parameters()))
-    if not (isinstance(spec, VectorSpec) and spec.quantity):
+    if (quantity := quantity_in(spec)) is None:
         model.read_form(example, len(spec.classes))
     check_outputs(model, example, spec)
     options = options_for(spec, options)
-    if isinstance(spec, VectorSpec) and spec.quantity is not None:
-        model.compare_with(torch.from_numpy(standardised_levels(spec.classes, spec.quantity)))
+    if quantity is not None:
+        model.compare_with(torch.from_numpy(standardised_levels(spec.classes, quantity)))
     with staging(directory) as folder:
         # onnxruntime's training build decides in which order the trained parameters are stored. So its files are
         # written first, and the files of the other engines use the same order.
-        training = None
-        if ORT_TRAINING in options.engines and can_train(base.module, options.rule, base.loss):
+        trained, backbone = _trainable(model), None
+        if ORT_TRAINING in options.engines and can_train(base.module, options, base.loss):
             stage("deriving the gradient for onnxruntime's training build")
-            training = write_training_files(folder, model, example, options)
-        trained = training.trainable if training else _trainable(model)
+            trained, backbone = write_training_files(folder, model, example, options)
         stage("exporting the model's graph")
         parts = split_model(model, list(trained), example)
         if parts.statistics:
             trained |= {name: value.numpy() for name, value in parts.statistics.items()}
             spec = base.describe(spec.parameters_total + sum(value.numel() for value in parts.statistics.values()))
-        loss = None
+        loss: Loss = cross_entropy
         if base.loss is not None:
             loss = prepare_loss(base.loss, parts.outputs, smoothing=options.label_smoothing, form=model.form)
         stage(f"writing the graphs of the frozen layers and of one training step{_size_note(parts)}")
-        reduced = None if options.prefix == "float32" else options.prefix
-        step = None
-        if STEP in options.engines:
-            step = write_step(folder, parts, loss, options.rule, reduced, exact_masks=exact_masks)
+        step = write_step(folder, parts, loss, options) if STEP in options.engines else None
         # Float16 is for GPUs, and onnxruntime-web runs loops on the CPU.
         if step and STEP_HALF in options.engines and not parts.has_loops:
             # A backbone that is already stored as float16 or int8 is used as it is.
-            for role in ("predict", "step", *(() if reduced or not parts.prefix else ("prefix",))):
+            for role in ("predict", "step", *(() if options.reduced or not parts.prefix else ("prefix",))):
                 write_float16(path_of(folder, role), path_of(folder, f"half_{role}"))
         initial = np.concatenate([values.reshape(-1) for values in trained.values()])
         path_of(folder, TRAINABLE).write_bytes(initial.astype("<f4").tobytes())
@@ -191,16 +176,16 @@ def _build(
             name=f"{base.name} {options.mode}"[:MAX_NAME],
             kind=base.kind,
             mode=options.mode,
-            model=spec,
-            inputs=("pixel_values", "labels"),
-            outputs=("loss", "logits"),
+            model=spec.model_copy(update={"licence": options.licence or spec.licence}),
+            inputs=(PIXELS, LABELS),
+            outputs=(LOSS, LOGITS),
             label_smoothing=options.label_smoothing,
             optimizer=_optimizer_spec(options),
             trainable=_layout(trained),
             trainable_count=len(initial),
             files=files,
             engines=_engine_roles(files),
-            prefix=training.prefix if training else None,
+            prefix=backbone,
             step=step,
             memory=estimate_memory(parts),
             base={
@@ -225,10 +210,13 @@ def _build(
         manifest = draft.model_copy(update={"build": draft.build.model_copy(update=errors), "base": about})
         if STEP_HALF in manifest.engines and "half_update_error" not in errors:
             manifest = _without_float16(manifest, folder)
-        if step and reduced:
-            stage(f"comparing {reduced} with float32")
+        if step and options.reduced:
+            stage(f"comparing {options.reduced} with float32")
+            exact, small = _engine(manifest, folder, STEP), _engine(manifest, folder, STEP, exact=False)
+            for engine in (exact, small):
+                engine.begin(initial, None)
             examples = _random_examples(spec, options.seed, _COMPARED_EXAMPLES)
-            difference = _compare_with_float32(manifest, folder, initial, reduced, examples)
+            difference = compare_reduced(exact, small, options.reduced, examples)
             manifest = manifest.model_copy(update={"step": step.model_copy(update={"reduced": difference})})
         (folder / MANIFEST_NAME).write_text(manifest.model_dump_json(indent=1) + "\n", encoding="utf-8")
     return manifest
@@ -270,7 +258,7 @@ def _check_against_torch(
     folder: Path,
     model: TrainableModel,
     inputs: NDArray[np.float32],
-    loss: Loss | None,
+    loss: Loss,
     options: BuildOptions,
 ) -> tuple[dict[str, float], list[str]]:
     """Run each engine's files and compare the results with torch.
@@ -279,19 +267,15 @@ def _check_against_torch(
     `half_update_error` is missing if there are no files for float16, or they fail the comparison. Raises SelfCheckError
     when the files for float32 fail it.
     """
-    paths = artifact_paths(manifest, folder)
     errors: dict[str, float] = {}
     weak_spots: list[str] = []
     if ORT_TRAINING in manifest.engines:
-        agreement = check_training_files(manifest, paths, model, options)
+        agreement = check_training_files(manifest, artifact_paths(manifest, folder), model, options)
         errors = {"max_gradient_error": agreement.gradient, "max_logit_error": agreement.logit}
     if STEP in manifest.engines:
         order = [tensor.name for tensor in manifest.trainable]
-        steps = TorchSteps(
-            model, order, loss, options.rule,
-            smoothing=options.label_smoothing, rate=options.learning_rate, seed=options.seed, inputs=inputs,
-        )  # fmt: skip
-        engine = _engine(manifest, _exact_files(manifest, paths, STEP))
+        steps = TorchSteps(model, order, loss, options, inputs)
+        engine = _engine(manifest, folder, STEP)
         features = engine.features(inputs)
         check_first_step(engine, steps, features)
         step = check_parity(engine, steps, features)
@@ -301,7 +285,7 @@ def _check_against_torch(
         # Values of some models exceed the range of float16. Their artifacts have no files for float16.
         with suppress(SelfCheckError, EngineError):
             if STEP_HALF in manifest.engines:
-                engine = _engine(manifest, _exact_files(manifest, paths, STEP_HALF))
+                engine = _engine(manifest, folder, STEP_HALF)
                 if "half_prefix" in manifest.files:
                     features = engine.features(inputs)
                 check_first_step(engine, steps, features)
@@ -309,15 +293,13 @@ def _check_against_torch(
     return errors, weak_spots
 
 
-def _engine(manifest: ArtifactManifest, files: Mapping[str, Path]) -> StepEngine:
-    """Open an engine that uses all cores, because the frozen layers of large models take seconds."""
+def _engine(manifest: ArtifactManifest, folder: Path, engine: str, *, exact: bool = True) -> StepEngine:
+    """Open the files of an engine. With `exact`, use the float32 backbone if its own is stored as float16 or int8."""
+    files = {role.removeprefix("half_"): path_of(folder, role) for role in manifest.engines[engine]}
+    if exact and "exact_prefix" in manifest.files:
+        files["prefix"] = path_of(folder, "exact_prefix")
+    # Use all cores, because the frozen layers of large models take seconds.
     return StepEngine(manifest, files, threads=os.cpu_count() or 1)
-
-
-def _exact_files(manifest: ArtifactManifest, paths: Mapping[str, Path], engine: str) -> dict[str, Path]:
-    """Return the files of an engine, but with the float32 backbone if its own is stored as float16 or int8."""
-    files = {role.removeprefix("half_"): paths[role] for role in manifest.engines[engine]}
-    return files | ({"prefix": paths["exact_prefix"]} if "exact_prefix" in paths else {})
 
 
 def _without_float16(manifest: ArtifactManifest, folder: Path) -> ArtifactManifest:
@@ -329,28 +311,11 @@ def _without_float16(manifest: ArtifactManifest, folder: Path) -> ArtifactManife
     return manifest.model_copy(update={"files": files, "engines": _engine_roles(files)})
 
 
-def _compare_with_float32(
-    manifest: ArtifactManifest,
-    folder: Path,
-    initial: NDArray[np.float32],
-    reduced: ReducedAs,
-    inputs: NDArray[np.float32],
-) -> ReducedPrefix:
-    paths = artifact_paths(manifest, folder)
-    exact = _engine(manifest, _exact_files(manifest, paths, STEP))
-    small = _engine(manifest, {role: paths[role] for role in manifest.engines[STEP]})
-    for engine in (exact, small):
-        engine.begin(initial, None)
-    return compare_reduced(exact, small, reduced, inputs)
-
-
 def _engine_roles(files: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
     """Return the keys in `files` of the files that each engine opens. Engines with a missing file are left out."""
-    whole = ("training_model", "eval_model", "checkpoint", "optimizer_model")
-    split = ("prefix_model", "suffix_training_model", "suffix_eval_model", "suffix_checkpoint", "optimizer_model")
     step = tuple(role for role in ("prefix", "predict", "step", "weights") if role in files)
     half = tuple(f"half_{role}" if f"half_{role}" in files else role for role in step) if "half_step" in files else ()
-    engines = {ORT_TRAINING: split if "prefix_model" in files else whole, STEP: step, STEP_HALF: half}
+    engines = {ORT_TRAINING: training_roles(split="prefix_model" in files), STEP: step, STEP_HALF: half}
     return {engine: roles for engine, roles in engines.items() if roles and files.keys() >= set(roles)}
 
 
@@ -383,13 +348,8 @@ def _layout(tensors: Mapping[str, NDArray[np.float32]]) -> tuple[TrainableTensor
     return tuple(layout)
 
 
-def check_module(module: object) -> None:
-    """Raise ExportError unless the object is a torch module with initialised parameters."""
-    if not isinstance(module, torch.nn.Module):
-        raise ExportError(
-            f"a model is a torch.nn.Module, not a {type(module).__name__}",
-            hint="pass the module as the first argument of fedbus.Model",
-        )
+def _check_module(module: torch.nn.Module) -> None:
+    """Raise ExportError unless the module has initialised parameters."""
     parameters = dict(module.named_parameters())
     if not parameters:
         raise ExportError(f"{type(module).__name__} has no parameters, so there is nothing to train")
@@ -415,7 +375,7 @@ def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFact
             hint="return the logits as one tensor, as the first entry of a tuple, or under the name logits",
         )
     tensor = f"a {returned} that starts with a tensor" if returned in ("tuple", "list") else "a tensor"
-    if isinstance(spec, VectorSpec) and spec.quantity is not None:
+    if quantity_in(spec):
         if outputs.shape not in ((len(example), 1), (len(example),)):
             raise ExportError(
                 f"{call} returns {tensor} of shape {list(outputs.shape)}, but the labels are quantities, for which a "

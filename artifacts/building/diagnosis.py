@@ -38,10 +38,10 @@ _NOT_USER_CODE = (
 def user_location(error: BaseException) -> str:
     """Return " in FILE, line N: `code`" for the innermost traceback frame in the model's code, or "" without one."""
     frames = [frame for frame in extract_tb(error.__traceback__) if is_user_code(frame.filename)]
-    return location_text(frames[-1].filename, frames[-1].lineno or 0, frames[-1].line or "") if frames else ""
+    return _location_text(frames[-1].filename, frames[-1].lineno or 0, frames[-1].line or "") if frames else ""
 
 
-def location_text(file: str, number: int, code: str) -> str:
+def _location_text(file: str, number: int, code: str) -> str:
     """Return a code location as " in FILE, line N: `code`", to append to an error message."""
     return f" in {Path(file).name}, line {number}: `{code.strip()[:MAX_QUOTED]}`"
 
@@ -56,7 +56,7 @@ _OPERATOR = re.compile(r"OpOverload\(op='([\w.]+)'")
 _DATA_DEPENDENT = re.compile(r"data-dependent|\b_local_scalar_dense\b|aten\.item\b|DataDependent|unbacked symbol")
 _CODE_LINE = re.compile(r'File "([^"\n]+)", line (\d+), in .*\n\s*(.+)')
 """Matches the line of model code that torch names as the cause."""
-_COLOURS = re.compile(r"\x1b\[\d*m")
+COLOURS = re.compile(r"\x1b\[\d*m")
 
 
 @contextmanager
@@ -141,7 +141,7 @@ def _export_error(error: Exception) -> ExportError:
             "no gradient reaches the trained parameters",
             hint="look for detach() or torch.no_grad() in the model's forward",
         )
-    first = next((line for line in _COLOURS.sub("", str(error)).splitlines() if line.strip()), "")
+    first = next((line for line in COLOURS.sub("", str(error)).splitlines() if line.strip()), "")
     return ExportError(
         f"the model cannot be exported: {type(error).__name__}: {first[:MAX_QUOTED]}",
         hint="its control flow may depend on computed values, or it may not accept its declared input",
@@ -154,7 +154,7 @@ def _data_dependence_error(message: str, functions: Sequence[str]) -> ExportErro
     `functions` are the names of the functions in the traceback.
     """
     line = _CODE_LINE.search(message)
-    where = location_text(line[1], int(line[2]), line[3]) if line else ""
+    where = _location_text(line[1], int(line[2]), line[3]) if line else ""
     if "_detect_is_causal_mask" in functions:
         return ExportError(
             f"torch checks the values of a mask to find out whether it is causal{where}",
@@ -256,5 +256,5 @@ def _describe(operator: Any) -> Origin:
             name = gradient[1].lower()
             cause = f"the gradient of {name}{' at 0' if name in ('sqrt', 'rsqrt', 'log', 'pow', 'div') else ''}"
     own = [frame for frame in frames if is_user_code(frame.filename)]
-    where = location_text(own[-1].filename, own[-1].lineno or 0, own[-1].line or "") if own else ""
+    where = _location_text(own[-1].filename, own[-1].lineno or 0, own[-1].line or "") if own else ""
     return Origin(cause + where, _ADVICE.get(name, _KEEP_AWAY))

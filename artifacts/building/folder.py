@@ -15,8 +15,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, WEIGHTS_FILE, ArtifactFile, describe_file
-from fedbus.bus.process.files import NOTHING, check_output, try_lock, write_atomically
+from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, WEIGHTS_FILE, ArtifactFile
+from fedbus.bus.process.files import NOTHING, check_output, sha256_of, try_lock, write_atomically
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.texts import TOKENIZER_NAME
@@ -63,7 +63,11 @@ def path_of(directory: Path, role: str) -> Path:
 
 def describe_files(directory: Path) -> dict[str, ArtifactFile]:
     """Return manifest entries by role for the artifact files that exist in a folder."""
-    return {role: describe_file(directory, *file) for role, file in FILES.items() if path_of(directory, role).exists()}
+    return {
+        role: ArtifactFile(path=name, size=path.stat().st_size, sha256=sha256_of(path), media_type=media_type)
+        for role, (name, media_type) in FILES.items()
+        if (path := directory / name).exists()
+    }
 
 
 @contextmanager

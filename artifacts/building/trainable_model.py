@@ -52,9 +52,9 @@ class TrainableModel(torch.nn.Module):
         self.wrapped = model = copy.deepcopy(model)
         _make_exportable(model)
         used = [] if example is None or mode.kind not in _LAST_LAYERS else self._order_of_use(example)
-        trained = trained_names(model, mode, used)
+        trained = _trained_names(model, mode, used)
         if mode.kind == "lora":
-            self.wrapped = with_lora(model, mode, seed, unshared_head(model, used))
+            self.wrapped = _with_lora(model, mode, seed, _unshared_head(model, used))
         for name, parameter in self.plain_parameters():
             parameter.requires_grad_(name in trained or ".lora_" in name)
 
@@ -89,7 +89,7 @@ class TrainableModel(torch.nn.Module):
 
         The list is empty for a model that cannot run, and for Hugging Face models, which define them in this order.
         """
-        if outside_base(self.wrapped):
+        if _outside_base(self.wrapped):
             return []
         self.eval()
         # Any exception can occur here. `check_outputs` runs the model again and explains it.
@@ -125,6 +125,11 @@ def plain_name(name: str) -> str:
     return _WRAPPING.sub("", name)
 
 
+def exported_name(name: str) -> str:
+    """Return the `plain_name` of a tensor in a graph of a `TrainableModel`."""
+    return plain_name(name.removeprefix("wrapped."))
+
+
 def count_fixed_norms(model: torch.nn.Module) -> int:
     """Return the number of batch norms with running statistics. These stay fixed during training."""
     norms = [module for module in model.modules() if isinstance(module, torch.nn.modules.batchnorm._BatchNorm)]
@@ -149,7 +154,7 @@ def _make_exportable(model: torch.nn.Module) -> None:
             module.attention_dropout = 0.0  # type: ignore[assignment]
 
 
-def trained_names(model: torch.nn.Module, mode: TrainMode, used: Sequence[str] = ()) -> set[str]:
+def _trained_names(model: torch.nn.Module, mode: TrainMode, used: Sequence[str] = ()) -> set[str]:
     """Return the names of the parameters that the mode trains.
 
     For LoRA, these are the head's parameters that no other module shares. The LoRA matrices are added later.
@@ -177,7 +182,7 @@ def _selected_names(model: torch.nn.Module, mode: TrainMode, used: Sequence[str]
         case "head":
             return set(head_parameters(model, used))
         case "lora":
-            return unshared_head(model, used)
+            return _unshared_head(model, used)
         case "head-weight":
             head = head_parameters(model, used)
             weights = [name for name in head if name.endswith("weight")] or [
@@ -205,7 +210,7 @@ def head_parameters(model: torch.nn.Module, used: Sequence[str] = ()) -> list[st
 
     A parameter that is shared with another module, such as an embedding, gets its first name in the model.
     """
-    head = outside_base(model)
+    head = _outside_base(model)
     if not head and used:
         return list(used[_start_of_last_layer(model, used) :])
     if not head:
@@ -215,9 +220,9 @@ def head_parameters(model: torch.nn.Module, used: Sequence[str] = ()) -> list[st
     return [first_names[id(model.get_parameter(name))] for name in head]
 
 
-def unshared_head(model: torch.nn.Module, used: Sequence[str] = ()) -> set[str]:
+def _unshared_head(model: torch.nn.Module, used: Sequence[str] = ()) -> set[str]:
     """Return the names of the head's parameters that no module outside the head shares."""
-    head = set(outside_base(model))
+    head = set(_outside_base(model))
     names = Counter(
         id(parameter) for name, parameter in model.named_parameters(remove_duplicate=False) if name not in head
     )
@@ -226,7 +231,7 @@ def unshared_head(model: torch.nn.Module, used: Sequence[str] = ()) -> set[str]:
     return {name for name in head_parameters(model, used) if names[id(model.get_parameter(name))] <= allowed}
 
 
-def outside_base(model: torch.nn.Module) -> list[str]:
+def _outside_base(model: torch.nn.Module) -> list[str]:
     """Return the names of the parameters outside the base model of a Hugging Face model.
 
     The list is empty for other models. A shared parameter occurs with the name that it has there.
@@ -326,7 +331,7 @@ def _last_uses(output: torch.Tensor) -> dict[int, int]:
     return last_uses
 
 
-def with_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str]) -> torch.nn.Module:
+def _with_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str]) -> torch.nn.Module:
     """Return the model with LoRA (Hu et al. 2021, arXiv 2106.09685).
 
     The matrices are added outside the `head`, which is a set of parameter names.
@@ -345,7 +350,7 @@ def with_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str]
         target_modules=_lora_targets(model, heads, mode.size),
         # peft replaces these modules by trainable copies, and so every module whose name ends with one of these names.
         # The modules of other models often have short names, such as `out` or `2`. They are trained in place.
-        modules_to_save=heads if outside_base(model) else [],
+        modules_to_save=heads if _outside_base(model) else [],
     )
     with torch.random.fork_rng(devices=[]), warnings.catch_warnings():
         # peft reads a deprecated property of transformers, and warns about settings that it chooses itself.

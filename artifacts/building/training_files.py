@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import onnx
@@ -16,47 +15,63 @@ from fedbus.artifacts.building.folder import path_of
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.building.training_graphs import (
     build_optimizer,
-    build_training_graphs,
-    export_forward,
     export_prefix,
+    write_training_graphs,
 )
 from fedbus.artifacts.engines import why_no_training_build
 from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.errors import ExportError, SelfCheckError
 from fedbus.artifacts.graph_names import ACTIVATIONS, PIXELS
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, BackboneSpec
-from fedbus.artifacts.options import BuildOptions, TrainMode, UpdateRule, parse_mode
+from fedbus.artifacts.options import BuildOptions, TrainMode, parse_mode
+
+# Largest accepted relative differences. Summing float32 values in another order changes results by about 1e-6. A wrong
+# graph or a swapped tensor changes them by far more.
+GRADIENT_TOLERANCE = LOGIT_TOLERANCE = 1e-4
+# Learning rate of the step that measures the gradient. Parameters change by rate * gradient, so a large rate makes the
+# rounding error of the parameters negligible.
+_PROBE_RATE = 1024.0
+# Number of random examples in this step.
+_BATCH = 3
 
 
-@dataclass(frozen=True)
-class TrainingFiles:
-    """Description of the written files.
+class Agreement(NamedTuple):
+    """Relative differences between the artifacts and torch.
 
-    `trainable` contains the initial values of the trainable parameters by name, in the order in which onnxruntime
-    stores them. `prefix` describes the frozen backbone, if there are separate files for it.
+    `gradient` is the largest L2 norm of the difference in one tensor's gradient, relative to the norm of the whole
+    gradient. It is not relative to the tensor's own gradient, which is zero for some tensors, such as the bias of an
+    attention layer's keys. `logit` is the largest difference in a logit, relative to the largest logit.
     """
 
-    trainable: dict[str, NDArray[np.float32]]
-    prefix: BackboneSpec | None
+    gradient: float
+    logit: float
 
 
-def can_train(model: torch.nn.Module, rule: UpdateRule, loss: object) -> bool:
+def can_train(model: torch.nn.Module, options: BuildOptions, loss: object) -> bool:
     """Return whether the training build is installed and supports this model, optimizer and loss."""
     supported = getattr(getattr(model, "config", None), "model_type", None) == "vit" and loss is None
-    return supported and rule.optimizer != "momentum" and not rule.proximal and why_no_training_build() is None
+    return supported and options.optimizer != "momentum" and not options.proximal and why_no_training_build() is None
 
 
 def write_training_files(
     directory: Path, model: TrainableModel, example: torch.Tensor, options: BuildOptions
-) -> TrainingFiles:
+) -> tuple[dict[str, NDArray[np.float32]], BackboneSpec | None]:
     """Write the files of the whole model and of its optimizer.
 
     If the mode trains only the last layers, also write separate files for the frozen backbone and the trained part.
-    Raises ExportError when the model cannot be exported, or onnxruntime cannot derive its gradient.
+    Return the result of `write_training_graphs`, and the description of this backbone.
     """
     mode, smoothing = parse_mode(options.mode), options.label_smoothing
-    trainable = _write_graphs(directory, "", model, example, PIXELS, smoothing)
-    split = _write_split(directory, model, mode, example, trainable, smoothing) if has_frozen_prefix(mode) else None
+    trainable, backbone = write_training_graphs(directory, model, example, smoothing), None
+    if mode.kind in ("head", "head-weight", "last"):
+        prefix = FrozenPrefix(model, mode).eval()
+        with torch.no_grad():
+            activations = prefix(example)
+        onnx.save(export_prefix(prefix, example), path_of(directory, "prefix_model"))
+        suffix = TrainableSuffix(model, mode).eval()
+        if list(write_training_graphs(directory, suffix, activations, smoothing, suffix=True)) != list(trainable):
+            raise ExportError("the trained part stores its parameters in another order than the whole model")
+        backbone = BackboneSpec(input=PIXELS, output=ACTIVATIONS, shape=tuple(activations.shape[1:]))
     optimizer = build_optimizer(
         "adamw" if options.optimizer == "adamw" else "sgd",
         learning_rate=options.learning_rate,
@@ -64,7 +79,7 @@ def write_training_files(
         clip_norm=options.clip_norm,
     )
     path_of(directory, "optimizer_model").write_bytes(optimizer)
-    return TrainingFiles(trainable, split)
+    return trainable, backbone
 
 
 def check_training_files(
@@ -83,44 +98,7 @@ def check_training_files(
         agreements.append(
             check_artifacts(trainer, model, initial, label_smoothing=options.label_smoothing, seed=options.seed)
         )
-    return Agreement(
-        gradient=max(agreement.gradient for agreement in agreements),
-        logit=max(agreement.logit for agreement in agreements),
-    )
-
-
-def _write_graphs(
-    directory: Path, part: str, model: TrainableModel, example: torch.Tensor, source: str, smoothing: float
-) -> dict[str, NDArray[np.float32]]:
-    graphs = build_training_graphs(
-        export_forward(model, example, source=source),
-        trainable={name for name, parameter in model.plain_parameters() if parameter.requires_grad},
-        frozen={name for name, parameter in model.plain_parameters() if not parameter.requires_grad},
-        label_smoothing=smoothing,
-    )
-    onnx.save(graphs.training_model, path_of(directory, f"{part}training_model"))
-    onnx.save(graphs.eval_model, path_of(directory, f"{part}eval_model"))
-    graphs.save_checkpoint(path_of(directory, f"{part}checkpoint"))
-    return graphs.trainable
-
-
-def _write_split(
-    directory: Path,
-    model: TrainableModel,
-    mode: TrainMode,
-    example: torch.Tensor,
-    trainable: Mapping[str, NDArray[np.float32]],
-    smoothing: float,
-) -> BackboneSpec:
-    prefix = FrozenPrefix(model, mode).eval()
-    with torch.no_grad():
-        activations = prefix(example)
-    onnx.save(export_prefix(prefix, example), path_of(directory, "prefix_model"))
-    suffix = TrainableSuffix(model, mode).eval()
-    order = _write_graphs(directory, "suffix_", suffix, activations, ACTIVATIONS, smoothing)
-    if list(order) != list(trainable):
-        raise ExportError("the trained part stores its parameters in another order than the whole model")
-    return BackboneSpec(input=PIXELS, output=ACTIVATIONS, shape=tuple(activations.shape[1:]))
+    return Agreement(*map(max, zip(*agreements, strict=True)))
 
 
 class FrozenPrefix(torch.nn.Module):
@@ -172,38 +150,10 @@ class TrainableSuffix(TrainableModel):
                 yield name, parameter
 
 
-def has_frozen_prefix(mode: TrainMode) -> bool:
-    """Return whether a mode trains only the last layers, so that the others can run separately as a backbone."""
-    return mode.kind in ("head", "head-weight", "last")
-
-
 def _first_trained_block(model: torch.nn.Module, mode: TrainMode) -> int | None:
     """Return the index of the first trained block, or None when the mode trains only the head."""
     layers: Any = model.config.num_hidden_layers  # type: ignore[union-attr]
     return int(layers) - mode.size if mode.kind == "last" else None
-
-
-# Largest accepted relative differences. Summing float32 values in another order changes results by about 1e-6. A wrong
-# graph or a swapped tensor changes them by far more.
-GRADIENT_TOLERANCE = LOGIT_TOLERANCE = 1e-4
-# Learning rate of the step that measures the gradient. Parameters change by rate * gradient, so a large rate makes the
-# rounding error of the parameters negligible.
-_PROBE_RATE = 1024.0
-# Number of random examples in this step.
-_BATCH = 3
-
-
-@dataclass(frozen=True)
-class Agreement:
-    """Relative differences between the artifacts and torch.
-
-    `gradient` is the largest L2 norm of the difference in one tensor's gradient, relative to the norm of the whole
-    gradient. It is not relative to the tensor's own gradient, which is zero for some tensors, such as the bias of an
-    attention layer's keys. `logit` is the largest difference in a logit, relative to the largest logit.
-    """
-
-    gradient: float
-    logit: float
 
 
 def check_artifacts(
@@ -238,9 +188,8 @@ def check_artifacts(
     perturbed = initial + np.float32(0.02) * generator.standard_normal(len(initial), dtype=np.float32)
     expected = _reference_gradient(trainer.manifest, reference, perturbed, pixels, labels, label_smoothing)
     difference = _gradient(trainer, perturbed, pixels, labels) - expected
-    spans = [slice(tensor.offset, tensor.offset + tensor.count) for tensor in trainer.manifest.trainable]
     # Python's max would ignore a NaN.
-    largest = float(np.max([np.linalg.norm(difference[span]) for span in spans]))
+    largest = float(np.max([np.linalg.norm(difference[tensor.span]) for tensor in trainer.manifest.trainable]))
     gradient = largest / max(float(np.linalg.norm(expected)), 1e-9)
     if not (logit <= LOGIT_TOLERANCE and gradient <= GRADIENT_TOLERANCE):
         raise SelfCheckError(
@@ -267,8 +216,7 @@ def _load(
     named = dict(reference.plain_parameters())
     with torch.no_grad():
         for tensor in manifest.trainable:
-            values = parameters[tensor.offset : tensor.offset + tensor.count].reshape(tensor.shape)
-            named[tensor.name].copy_(torch.from_numpy(values))
+            named[tensor.name].copy_(torch.from_numpy(parameters[tensor.span].reshape(tensor.shape)))
     return named
 
 

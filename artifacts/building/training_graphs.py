@@ -10,7 +10,6 @@ import os
 import tempfile
 import warnings
 from collections.abc import Set
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
@@ -22,10 +21,12 @@ from onnx import TensorProto, helper, numpy_helper
 from onnxruntime import SessionOptions
 from onnxruntime.capi import _pybind_state as ort
 
-from fedbus.artifacts.building.trainable_model import TrainableModel, plain_name
-from fedbus.artifacts.engines import why_no_training_build
+from fedbus.artifacts.building.folder import path_of
+from fedbus.artifacts.building.trainable_model import TrainableModel, exported_name
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.graph_names import ACTIVATIONS, LABELS, LOGITS, LOSS, PIXELS
+from fedbus.artifacts.graphs import IR_VERSION, needed_nodes, rename_values, replace_all
+from fedbus.artifacts.options import BETAS, EPSILON
 from fedbus.data.files import some_of
 
 # In this opset, LayerNorm becomes primitive nodes. onnxruntime's gradient builder aborts on the LayerNormalization
@@ -33,8 +34,16 @@ from fedbus.data.files import some_of
 OPSET = 15
 # Largest size of all parameters, in bytes. A protobuf message has at most 2 GiB, of which 16 MiB are left for nodes.
 _PROTOBUF_LIMIT = 2**31 - 2**24
-# The newest ONNX IR version that onnxruntime 1.19.2 accepts.
-IR_VERSION = 10
+_ERROR_SEVERITY = 3
+LEARNING_RATE_INITIALIZER = "fedbus.learning_rate"
+_GAIN = "fedbus.learning_rate_gain"
+# The training API passes this learning rate to every optimizer model, and its JavaScript version cannot change it. The
+# graph divides it out.
+_PASSED_LEARNING_RATE = 1e-3
+# SGDOptimizerV2 does not load in the browser, so AdamWOptimizer has to compute plain SGD. With both betas 0 it computes
+# g / (|g| + epsilon). For an epsilon far above any gradient, this is g / epsilon, and a learning rate multiplied by
+# epsilon restores g. Its moments never influence the next step.
+_STATELESS_EPSILON = 1e8
 
 
 def export_forward(model: TrainableModel, example: torch.Tensor, *, source: str) -> Any:
@@ -49,11 +58,17 @@ def export_forward(model: TrainableModel, example: torch.Tensor, *, source: str)
     exported = _export(model, example, source, LOGITS, torch.onnx.TrainingMode.TRAINING)
     model.eval()
     _remove_dropout(exported.graph)
-    _remove_unused(exported.graph)
-    _rename(exported.graph, {tensor.name: _exported_name(tensor.name) for tensor in exported.graph.initializer})
-    expected = {name for name, _ in model.plain_parameters()}
-    missing = expected - {initializer.name for initializer in exported.graph.initializer}
-    if missing:
+    graph = exported.graph
+    replace_all(graph.node, needed_nodes(graph.node, (value.name for value in graph.output)))
+    used = {name for node in graph.node for name in node.input}
+    replace_all(graph.initializer, (tensor for tensor in graph.initializer if tensor.name in used))
+    names = {tensor.name: exported_name(tensor.name) for tensor in graph.initializer}
+    if len(set(names.values())) != len(names):
+        raise ExportError(
+            "two parameters of the model have the same name after the names of wrapper modules are removed"
+        )
+    rename_values(graph, names)
+    if missing := {name for name, _ in model.plain_parameters()} - set(names.values()):
         raise ExportError(f"the exporter dropped parameters: {some_of(sorted(missing))}")
     return exported
 
@@ -95,10 +110,6 @@ def _export(
     return exported
 
 
-def _exported_name(name: str) -> str:
-    return plain_name(name.removeprefix("wrapped."))
-
-
 def _remove_dropout(graph: Any) -> None:
     """Remove the Dropout nodes. Their ratio is zero, because `TrainableModel` turns dropout off."""
     sources = {node.output[0]: node.input[0] for node in graph.node if node.op_type == "Dropout"}
@@ -108,84 +119,36 @@ def _remove_dropout(graph: Any) -> None:
             while name in sources:
                 name = sources[name]
             node.input[position] = name
-    del graph.node[:]
-    graph.node.extend(kept)
+    replace_all(graph.node, kept)
 
 
-def _remove_unused(graph: Any) -> None:
-    """Remove nodes and initializers that no output depends on."""
-    needed = {value.name for value in graph.output}
-    kept = []
-    # Nodes are in topological order, so a node comes after those that compute its inputs.
-    for node in reversed(graph.node):
-        if needed.intersection(node.output):
-            needed.update(node.input)
-            kept.append(node)
-    initializers = [tensor for tensor in graph.initializer if tensor.name in needed]
-    del graph.node[:], graph.initializer[:]
-    graph.node.extend(reversed(kept))
-    graph.initializer.extend(initializers)
+def write_training_graphs(
+    directory: Path, model: TrainableModel, example: torch.Tensor, label_smoothing: float, *, suffix: bool = False
+) -> dict[str, NDArray[np.float32]]:
+    """Write training model, eval model and checkpoint of a model, or with `suffix` those of its trained part.
 
+    Both models compute the logits and the mean cross-entropy. The training model also accumulates the gradients. Label
+    smoothing e turns a one-hot target into (1 - e) onehot + e / classes (Szegedy et al. 2016, arXiv 1512.00567).
 
-def _rename(graph: Any, names: dict[str, str]) -> None:
-    if len(set(names.values())) != len(names):
-        raise ExportError(
-            "two parameters of the model have the same name after the names of wrapper modules are removed"
-        )
-    for initializer in graph.initializer:
-        initializer.name = names[initializer.name]
-    for node in graph.node:
-        for position, name in enumerate(node.input):
-            node.input[position] = names.get(name, name)
-
-
-_ERROR_SEVERITY = 3
-
-
-@dataclass(frozen=True)
-class TrainingGraphs:
-    """The graphs for a training session and the initial parameters.
-
-    Both models compute the loss and the logits. The training model also accumulates the gradients. `trainable` contains
-    the initial values of the trainable parameters by name, in the order in which a training session stores them.
+    Return the initial values of the trainable parameters by name, in the order in which a training session stores them.
+    Raises ExportError when the model cannot be exported, or onnxruntime cannot derive its gradient.
     """
-
-    training_model: Any
-    eval_model: Any
-    trainable: dict[str, NDArray[np.float32]]
-    _parameters: tuple[list[Any], list[Any]]
-
-    def save_checkpoint(self, path: Path) -> None:
-        """Write all parameters, trainable and frozen, as onnxruntime's checkpoint."""
-        trainable, frozen = ([tensor.SerializeToString() for tensor in tensors] for tensors in self._parameters)
-        ort.save_checkpoint(trainable, frozen, os.fspath(path), False)
-
-
-def build_training_graphs(
-    forward: Any, *, trainable: Set[str], frozen: Set[str], label_smoothing: float
-) -> TrainingGraphs:
-    """Return the models that train the parameters `trainable` with the mean cross-entropy.
-
-    `forward` is the ONNX model that computes the logits [n, classes]; this function changes it. `frozen` contains the
-    names of its other parameters. Label smoothing e turns a one-hot target into (1 - e) onehot + e / classes (Szegedy
-    et al. 2016, arXiv 1512.00567).
-
-    Raises ExportError when onnxruntime's training build is not installed or cannot derive the gradient.
-    """
-    if (reason := why_no_training_build()) is not None:
-        raise ExportError(f"onnxruntime cannot derive gradients here: {reason}")
+    forward = export_forward(model, example, source=ACTIVATIONS if suffix else PIXELS)
+    trainable = {name for name, parameter in model.plain_parameters() if parameter.requires_grad}
+    frozen = {name for name, _ in model.plain_parameters()} - trainable
     tensors = {tensor.name: tensor for tensor in forward.graph.initializer}
-    parameters = tuple([tensors[name] for name in tensors if name in names] for names in (trainable, frozen))
     _add_loss(forward.graph, label_smoothing)
     forward = onnx.shape_inference.infer_shapes(forward)
     _parameters_to_inputs(forward.graph, trainable | frozen)
-    training_model = _training_model(forward, trainable)
-    for model in (training_model, forward):
-        model.ir_version = min(model.ir_version, IR_VERSION)
+    training_model, part = _training_model(forward, trainable), "suffix_" if suffix else ""
+    for role, graph in (("training_model", training_model), ("eval_model", forward)):
+        graph.ir_version = min(graph.ir_version, IR_VERSION)
+        onnx.save(graph, path_of(directory, part + role))
+    groups = ([tensors[name].SerializeToString() for name in tensors if name in names] for names in (trainable, frozen))
+    ort.save_checkpoint(*groups, os.fspath(path_of(directory, f"{part}checkpoint")), False)
     # The parameter buffer of a session has the order of the training model's inputs, here and in the browser.
     order = [value.name for value in training_model.graph.input if value.name in trainable]
-    buffers = {name: numpy_helper.to_array(tensors[name]).astype(np.float32) for name in order}
-    return TrainingGraphs(training_model, forward, buffers, parameters)  # type: ignore[arg-type]
+    return {name: numpy_helper.to_array(tensors[name]).astype(np.float32) for name in order}
 
 
 def _add_loss(graph: Any, smoothing: float) -> None:
@@ -209,10 +172,8 @@ def _add_loss(graph: Any, smoothing: float) -> None:
 def _parameters_to_inputs(graph: Any, names: Set[str]) -> None:
     """Turn parameters into graph inputs. The training API feeds them from the checkpoint."""
     moved = [tensor for tensor in graph.initializer if tensor.name in names]
-    kept = [tensor for tensor in graph.initializer if tensor.name not in names]
     graph.input.extend(helper.make_tensor_value_info(tensor.name, tensor.data_type, tensor.dims) for tensor in moved)
-    del graph.initializer[:]
-    graph.initializer.extend(kept)
+    replace_all(graph.initializer, (tensor for tensor in graph.initializer if tensor.name not in names))
 
 
 def _training_model(forward: Any, trainable: Set[str]) -> Any:
@@ -251,29 +212,11 @@ def _accumulate_gradients(graph: Any, trainable: Set[str]) -> None:
         )
         results.append(helper.make_tensor_value_info(done, TensorProto.BOOL, [1]))
     graph.input.append(helper.make_tensor_value_info("lazy_reset_grad", TensorProto.BOOL, [1]))
-    del graph.output[:]
-    graph.output.extend(results)
-
-
-LEARNING_RATE_INITIALIZER = "fedbus.learning_rate"
-_GAIN = "fedbus.learning_rate_gain"
-# The training API passes this learning rate to every optimizer model, and its JavaScript version cannot change it. The
-# graph divides it out.
-_PASSED_LEARNING_RATE = 1e-3
-# SGDOptimizerV2 does not load in the browser, so AdamWOptimizer has to compute plain SGD. With both betas 0 it computes
-# g / (|g| + epsilon). For an epsilon far above any gradient, this is g / epsilon, and a learning rate multiplied by
-# epsilon restores g. Its moments never influence the next step.
-_STATELESS_EPSILON = 1e8
+    replace_all(graph.output, results)
 
 
 def build_optimizer(
-    kind: Literal["sgd", "adamw"],
-    *,
-    learning_rate: float,
-    weight_decay: float = 0.0,
-    clip_norm: float | None = None,
-    betas: tuple[float, float] = (0.9, 0.999),
-    epsilon: float = 1e-6,
+    kind: Literal["sgd", "adamw"], *, learning_rate: float, weight_decay: float = 0.0, clip_norm: float | None = None
 ) -> bytes:
     """Return an optimizer model for onnxruntime's training API, native and in the browser.
 
@@ -303,9 +246,9 @@ def build_optimizer(
             ["updated"],
             name="update",
             domain="com.microsoft",
-            alpha=0.0 if stateless else betas[0],
-            beta=0.0 if stateless else betas[1],
-            epsilon=_STATELESS_EPSILON if stateless else epsilon,
+            alpha=0.0 if stateless else BETAS[0],
+            beta=0.0 if stateless else BETAS[1],
+            epsilon=_STATELESS_EPSILON if stateless else EPSILON,
             # The kernel multiplies the decay by the learning rate, which contains the factor epsilon for plain SGD.
             weight_decay=weight_decay / _STATELESS_EPSILON if stateless else weight_decay,
             correct_bias=0 if stateless else 1,

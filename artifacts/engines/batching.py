@@ -8,7 +8,7 @@ models gain most: their steps consist of many operators that each take only micr
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
@@ -23,9 +23,9 @@ from fedbus.artifacts.engines.static_graph import (
     Shape,
     StaticGraph,
     with_batch_size,
-    without_unused,
 )
 from fedbus.artifacts.graph_names import FEATURES, LOSS, NEW_PARAMETERS, NEW_STATE, PARAMETERS, STATE, TARGETS
+from fedbus.artifacts.graphs import needed_nodes
 
 OWN = (FEATURES, TARGETS, PARAMETERS, STATE)
 """Inputs that differ between users. The others, such as the learning rate, are the same for all users of a round."""
@@ -60,7 +60,7 @@ def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> Step:
     if separated := separate_parameters(graph):
         graph, sizes = separated
         outputs = [LOSS, *part_names(NEW_PARAMETERS, len(sizes))]
-        graph = without_unused(graph, outputs)
+        graph = replace(graph, nodes=tuple(needed_nodes(graph.nodes, outputs)))
     own = {name for name in graph.inputs if name.split(".")[0] in OWN} if many else set[str]()
     return Step(batch_users(graph, own, outputs), sizes)
 
@@ -83,20 +83,17 @@ def batch_users(graph: StaticGraph, own: Collection[str], outputs: Collection[st
         return values[name] if name else None
 
     for node in graph.nodes:
-        inputs = tuple(map(value_of, node.inputs))
-        shapes = tuple(graph.shapes.get(name, ()) for name in node.outputs)
-        is_own = any(value is not None and value.own for value in inputs)
+        inputs = tuple(map(value_of, node.input))
+        shapes = tuple(graph.shapes.get(name, ()) for name in node.output)
+        call = Call(builder, node, inputs, shapes, users)
+        is_own = any(value.own for value in call.given)
         if is_own:
             if node.kind not in RULES:
                 raise NotBatchableError(f"the operator {node.kind} cannot work for several users at once")
-            names = RULES[node.kind](Call(builder, node, inputs, shapes, users))
+            names = RULES[node.kind](call)
         else:
-            names = list(
-                builder.add_all(
-                    node.kind, [value.name if value else "" for value in inputs], node.attributes, len(node.outputs)
-                )
-            )
-        for name, new, shape in zip(node.outputs, names, shapes, strict=False):
+            names = _unchanged(call)
+        for name, new, shape in zip(node.output, names, shapes, strict=False):
             values[name] = Value(new, shape, is_own)
     given = {name: (("users",) if name in own else ()) + graph.shapes[name] for name in graph.inputs}
     return builder.model(given, {name: values[name].name for name in outputs})
@@ -162,7 +159,7 @@ class Call:
     def emit(self, inputs: Sequence[str], **changed: Any) -> list[str]:
         """Add the same operator for all users, with some attributes changed."""
         attributes = {**self.node.attributes, **changed}
-        return list(self.builder.add_all(self.node.kind, inputs, attributes, len(self.node.outputs)))
+        return list(self.builder.add_all(self.node.kind, inputs, attributes, len(self.node.output)))
 
     def own(self, value: Value) -> str:
         """Return a value with the users' axis. Copy it for each user if all share it."""
@@ -186,7 +183,7 @@ class Call:
 Rule = Callable[[Call], list[str]]
 
 
-def _unary(call: Call) -> list[str]:
+def _unchanged(call: Call) -> list[str]:
     return call.emit([value.name if value else "" for value in call.inputs])
 
 
@@ -345,7 +342,7 @@ _ELEMENTWISE = (
 )  # fmt: skip
 _REDUCE = ("L1", "L2", "Max", "Mean", "Min", "Prod", "Sum", "SumSquare")
 RULES: dict[str, Rule] = {
-    **dict.fromkeys(_UNARY, _unary),
+    **dict.fromkeys(_UNARY, _unchanged),
     **dict.fromkeys(_ELEMENTWISE, _elementwise),
     **dict.fromkeys((f"Reduce{name}" for name in _REDUCE), _reduce),
     **dict.fromkeys(("Flatten", "Reshape", "Squeeze", "Unsqueeze"), _reshape),

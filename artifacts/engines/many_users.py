@@ -17,7 +17,11 @@ from onnx.external_data_helper import load_external_data_for_model
 
 from fedbus.artifacts.engines.batching import step_for
 from fedbus.artifacts.engines.separate_parameters import part_names
-from fedbus.artifacts.engines.sessions import OPEN_ERRORS, InferenceSession, ort
+from fedbus.artifacts.engines.sessions import (
+    OPEN_ERRORS,
+    Floats,
+    InferenceSession,
+)
 from fedbus.artifacts.engines.static_graph import NotBatchableError
 from fedbus.artifacts.engines.step import StepEngine, beside_weights, soft_targets
 from fedbus.artifacts.errors import EngineError
@@ -37,7 +41,6 @@ from fedbus.artifacts.manifest import ArtifactManifest
 
 log = logging.getLogger(__name__)
 
-_Floats = NDArray[np.float32]
 _BYTES = 1 << 25
 """Memory for the activations and parameters of all users in one call. More does not fit into processors' caches."""
 _MOST_WEIGHTS = 1 << 25
@@ -67,8 +70,6 @@ class ManyUsersEngine:
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
         self._manifest, self._files = manifest, files
-        self._options = ort.SessionOptions()
-        self._options.intra_op_num_threads, self._options.inter_op_num_threads = threads, 1
         self._single = StepEngine(manifest, files, threads=threads)
         self.features, self.predict = self._single.features, self._single.predict
         self._model: onnx.ModelProto | None = None
@@ -76,9 +77,9 @@ class ManyUsersEngine:
         """The open sessions by batch size, for many users and for one. None if the graph does not allow it."""
         self._ignores_padding: bool | None = None
         """Whether an example without a target changes nothing. None if no batch needed to know it yet."""
-        self._parameters: list[_Floats] = []
+        self._parameters: list[Floats] = []
         """The trained tensors of all users, each [users, values]."""
-        self._state: _Floats | None = None
+        self._state: Floats | None = None
         self._steps = np.zeros(0, np.int64)
 
     def twin(self) -> ManyUsersEngine:
@@ -98,7 +99,7 @@ class ManyUsersEngine:
         most = min(_MOST_USERS, _BYTES // each)
         return most if most > 1 and self._session(batch, many=True) else 1
 
-    def begin(self, base: _Floats, learning_rate: float | None, users: int) -> None:
+    def begin(self, base: Floats, learning_rate: float | None, users: int) -> None:
         """Start tasks for a number of users, all with the same parameters float32 [trainable_count].
 
         `predict` uses these parameters, also after training steps. A learning rate of None is for tasks that only
@@ -111,8 +112,8 @@ class ManyUsersEngine:
         self._state = None if state is None else np.zeros((users, *state.shape), np.float32)
 
     def train_step(
-        self, users: Sequence[int], features: Sequence[_Floats], labels: Sequence[NDArray[np.int64]]
-    ) -> _Floats:
+        self, users: Sequence[int], features: Sequence[Floats], labels: Sequence[NDArray[np.int64]]
+    ) -> Floats:
         """Take an optimizer step for some of the users, and return the losses before it, float32 [k].
 
         Args:
@@ -143,18 +144,18 @@ class ManyUsersEngine:
             self._steps[chosen] += 1
         return losses
 
-    def parameters(self) -> _Floats:
+    def parameters(self) -> Floats:
         """Return the parameters of all users, float32 [users, trainable_count]."""
         return np.concatenate(self._parameters, 1)
 
-    def set_parameters(self, parameters: _Floats) -> None:
+    def set_parameters(self, parameters: Floats) -> None:
         """Replace the parameters of all users by a copy of these, float32 [users, trainable_count]."""
         self._parameters = [parameters.copy()]
 
-    def _targets(self, labels: NDArray[np.int64]) -> _Floats:
+    def _targets(self, labels: NDArray[np.int64]) -> Floats:
         return soft_targets(labels, self._single.spec.outputs, self._manifest.label_smoothing)
 
-    def _advance(self, users: NDArray[np.int64], features: _Floats, targets: _Floats) -> _Floats:
+    def _advance(self, users: NDArray[np.int64], features: Floats, targets: Floats) -> Floats:
         """Take a step for users with the same number of earlier steps. All arrays have a first axis for the users."""
         many, everyone = len(self._steps) > 1, len(users) == len(self._steps)
         session = self._session(features.shape[1], many=many)
@@ -191,7 +192,7 @@ class ManyUsersEngine:
             self._state[rows] = results[-1]
         return np.asarray(losses, np.float32).reshape(-1)
 
-    def _advance_alone(self, features: _Floats, targets: _Floats) -> _Floats:
+    def _advance_alone(self, features: Floats, targets: Floats) -> Floats:
         """Take a step for the only user with the graph that serves batches of any size."""
         self._divide((self._manifest.trainable_count,))
         feeds = {**self._single.task_feeds(), PARAMETERS: self._parameters[0][0]}
@@ -209,7 +210,7 @@ class ManyUsersEngine:
             parts = np.split(self.parameters(), np.cumsum(sizes)[:-1], axis=1)
             self._parameters = [np.ascontiguousarray(part) for part in parts]
 
-    def _session_size(self, features: _Floats, labels: NDArray[np.int64]) -> int:
+    def _session_size(self, features: Floats, labels: NDArray[np.int64]) -> int:
         """Return the batch size of the session for a batch.
 
         A model that ignores examples without a target can take a smaller last batch in the session of the others.
@@ -224,7 +225,7 @@ class ManyUsersEngine:
             self._ignores_padding = self._find_padding_ignored(features, labels)
         return min(larger) if self._ignores_padding else size
 
-    def _find_padding_ignored(self, features: _Floats, labels: NDArray[np.int64]) -> bool:
+    def _find_padding_ignored(self, features: Floats, labels: NDArray[np.int64]) -> bool:
         """Take a step with and without an example that has no target, and return whether the results are equal."""
         targets, results = self._targets(labels), []
         for padding in (0, 1):
@@ -247,7 +248,7 @@ class ManyUsersEngine:
             if self._model is None:
                 self._model = self._read_model()
             step = step_for(self._model, batch, many=many)
-            return _Session(InferenceSession(step.model.SerializeToString(), self._options), step.sizes)
+            return _Session(InferenceSession(step.model.SerializeToString(), self._single.options), step.sizes)
         except NotBatchableError:
             return None
         except OPEN_ERRORS as error:
@@ -274,7 +275,7 @@ def _names(vector: str, sizes: Sequence[int]) -> tuple[str, ...]:
     return part_names(vector, len(sizes)) if len(sizes) > 1 else (vector,)
 
 
-def _padded(rows: _Floats, size: int, factor: int = 1) -> _Floats:
+def _padded(rows: Floats, size: int, factor: int = 1) -> Floats:
     """Return the rows, followed by copies of the first one multiplied by a factor, up to a number of rows."""
     missing = size - len(rows)
     return np.concatenate([rows, np.repeat(factor * rows[:1], missing, 0)]) if missing else rows

@@ -20,48 +20,56 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.artifacts.engines.sessions import OPEN_ERRORS, InferenceSession, ort
+from fedbus.artifacts.engines.sessions import (
+    Floats,
+    InferenceSession,
+    SessionEngine,
+    check_batch,
+    opening,
+    ort,
+)
 from fedbus.artifacts.errors import EngineError, OptimizerModelError
 from fedbus.artifacts.manifest import ArtifactManifest
 
+_MODEL_GRAPH, _GRAPH_INITIALIZER = 7, 5
+_TENSOR_DIMS, _TENSOR_TYPE, _TENSOR_NAME, _TENSOR_RAW = 1, 2, 8, 9
+_FLOAT = 1
+_VARINT, _EIGHT_BYTES, _LENGTH, _FOUR_BYTES = 0, 1, 2, 5
+# Maximum bytes of a varint, because each byte stores 7 of at most 64 bits.
+_LONGEST_VARINT = 10
+_HINT = "rebuild the artifacts"
+Span = tuple[int, int]
+"""Start and end of a byte range; the end is exclusive."""
 
-class NativeTrainer:
-    """Predict with and train one copy of the model. Not thread-safe.
 
-    `files` has the paths of files by their key in the manifest: `training_model` computes the gradients, `eval_model`
-    the logits, `checkpoint` contains the parameters, and `optimizer_model` applies the gradients.
+class NativeTrainer(SessionEngine):
+    """Opens the files of the engine `ort-training`: see `ArtifactManifest`.
 
-    If the manifest has a frozen backbone and `files` contains it as `prefix_model`, the trainer runs it separately. The
-    first three files are then replaced by those for the layers after the backbone, whose keys begin with `suffix_`. The
-    results of `features` can be stored and reused: every method that takes pixel values also takes features.
-    For a model of vectors, the pixel values are the vectors, float32 [n, values].
-
-    Until `begin` sets a learning rate, that of the optimizer model applies. Raises EngineError when onnxruntime cannot
-    open a file, and for arrays that do not fit the model.
+    Without `prefix_model` among the `files`, the trainer opens those of the whole model. Every method that takes inputs
+    of the model also takes the results of `features`. Until `begin` sets a learning rate, that of the optimizer model
+    applies.
     """
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
-        self.manifest = manifest
+        super().__init__(manifest, threads)
         self._files = {role: os.fspath(path) for role, path in files.items()}
         self._device = ort.OrtDevice(ort.OrtDevice.cpu(), ort.OrtDevice.default_memory(), 0)
-        self._options = ort.SessionOptions()
-        self._options.intra_op_num_threads = threads
-        self._options.inter_op_num_threads = 1
-        self._optimizer_model: bytes | None = None
+        self._backbone = manifest.prefix if "prefix_model" in files else None
         self._rate: float | None = None
-        self._prefix = manifest.prefix if "prefix_model" in self._files else None
-        self._batch = manifest.memory.forward_batch
-        self._prefix_session: Any = None
         self._optimizer: Any = None
         self._module: Any = None
         self._state: Any = None
         self._trained = False
+        self._optimizer_model = b""
+        if self._backbone is not None:
+            with opening():
+                self._prefix = InferenceSession(self._files["prefix_model"], self.options)
         self._open()
 
     def __del__(self) -> None:
         self._close()
 
-    def begin(self, base: NDArray[np.float32], learning_rate: float | None) -> None:
+    def begin(self, base: Floats, learning_rate: float | None) -> None:
         """Start a task: set the parameters and the learning rate, and reset the optimizer.
 
         A learning rate of None is for tasks that only predict, and leaves the optimizer unchanged. Raises
@@ -73,20 +81,19 @@ class NativeTrainer:
         self._trained = False
         if learning_rate is not None and learning_rate != self._rate:
             initializer = self.manifest.optimizer.learning_rate_initializer
-            self.set_optimizer(with_learning_rate(self._optimizer_bytes(), initializer, learning_rate))
+            self.set_optimizer(with_learning_rate(self._optimizer_model, initializer, learning_rate))
             self._rate = learning_rate
         elif learning_rate is not None:
             self.reset_optimizer()
         self.load_parameters(base)
 
-    def load_parameters(self, parameters: NDArray[np.float32]) -> None:
+    def load_parameters(self, parameters: Floats) -> None:
         """Set the trainable parameters from one buffer, float32 [trainable_count]."""
-        expected = (self.manifest.trainable_count,)
-        if parameters.shape != expected or parameters.dtype != np.float32:
-            raise EngineError(f"parameters are {parameters.dtype} {parameters.shape}, expected float32 {expected}")
-        self._copy_in(np.ascontiguousarray(parameters))
+        self._check_parameters(parameters)
+        values = np.ascontiguousarray(parameters)
+        self._module.copy_buffer_to_parameters(ort.OrtValue.ortvalue_from_numpy(values, self._device), True)
 
-    def parameters(self) -> NDArray[np.float32]:
+    def parameters(self) -> Floats:
         """Return a copy of the trainable parameters as one buffer, float32 [trainable_count]."""
         shape = [self.manifest.trainable_count]
         value = ort.OrtValue.ortvalue_from_shape_and_type(shape, np.float32, self._device)
@@ -94,33 +101,33 @@ class NativeTrainer:
         # OrtValue.numpy() may share memory with the value, which is freed when this method returns.
         return np.array(value.numpy(), dtype=np.float32, copy=True)
 
-    def features(self, pixel_values: NDArray[np.float32]) -> NDArray[np.float32]:
-        """Return the frozen backbone's activations, float32 [n, ...], for pixel values float32 [n, C, H, W].
+    def features(self, inputs: Floats) -> Floats:
+        """Return the activations of the frozen backbone. Return inputs unchanged that are such activations already."""
+        if self._backbone is None or inputs.ndim == 4:
+            return super().features(inputs)
+        check_batch(inputs, self._backbone.shape)
+        return inputs
 
-        They can be reused for the same images. Without a separate backbone, this returns the pixel values unchanged.
-        """
-        self._check_batch(pixel_values)
-        if self._prefix is None or pixel_values.ndim != 4:
-            return pixel_values
-        name = self._prefix.input
-        parts = [self._prefix_session.run(None, {name: part})[0] for part in self._parts(pixel_values)]
-        return np.concatenate(parts)
+    def predict(self, inputs: Floats) -> Floats:
+        """Return logits float32 [n, classes]."""
+        return self.evaluate(inputs, np.zeros(len(inputs), dtype=np.int64))[1]
 
-    def predict(self, pixel_values: NDArray[np.float32]) -> NDArray[np.float32]:
-        """Return logits float32 [n, classes] for pixel values float32 [n, C, H, W]."""
-        return self._evaluate(pixel_values, np.zeros(len(pixel_values), dtype=np.int64))[1]
-
-    def evaluate(
-        self, pixel_values: NDArray[np.float32], labels: NDArray[np.int64]
-    ) -> tuple[float, NDArray[np.float32]]:
+    def evaluate(self, inputs: Floats, labels: NDArray[np.int64]) -> tuple[float, Floats]:
         """Return the mean loss of the batch, with label smoothing, and the logits float32 [n, classes]."""
-        self._check_labels(labels, len(pixel_values))
-        return self._evaluate(pixel_values, labels)
+        self._check_labels(labels, len(inputs))
+        losses, logits = 0.0, []
+        for part, targets in zip(self._parts(self.features(inputs)), self._parts(labels), strict=True):
+            fetches = ort.OrtValueVector()
+            self._module.eval_step([part, targets], fetches)
+            losses += float(fetches[0].numpy()) * len(part)
+            # OrtValue.numpy() may share memory with the value, which is freed after this iteration.
+            logits.append(np.array(fetches[1].numpy(), dtype=np.float32, copy=True))
+        return losses / len(labels), np.concatenate(logits)
 
-    def train_step(self, pixel_values: NDArray[np.float32], labels: NDArray[np.int64]) -> float:
+    def train_step(self, inputs: Floats, labels: NDArray[np.int64]) -> float:
         """Take one optimizer step on a batch, float32 [n, C, H, W] and int64 [n]; return the loss before the step."""
-        self._check_labels(labels, len(pixel_values))
-        features = self.features(pixel_values)
+        self._check_labels(labels, len(inputs))
+        features = self.features(inputs)
         self._trained = True
         fetches = ort.OrtValueVector()
         self._module.train_step([np.ascontiguousarray(features), labels], fetches)
@@ -128,9 +135,9 @@ class NativeTrainer:
         self._module.lazy_reset_grad()
         return float(fetches[0].numpy())
 
-    def set_optimizer(self, model: bytes | Path) -> None:
+    def set_optimizer(self, model: bytes) -> None:
         """Replace the optimizer model and reset the optimizer's state."""
-        self._optimizer_model = model if isinstance(model, bytes) else model.read_bytes()
+        self._optimizer_model = model
         self._rate = None
         if self.manifest.optimizer.stateless:
             self._open_optimizer()
@@ -156,22 +163,12 @@ class NativeTrainer:
 
     def _open(self) -> None:
         self._close()
-        try:
-            part = "" if self._prefix is None else "suffix_"
+        part = "" if self._backbone is None else "suffix_"
+        with opening():
+            training, evaluation = self._files[f"{part}training_model"], self._files[f"{part}eval_model"]
             self._state = ort.load_checkpoint(self._files[f"{part}checkpoint"])
-            self._module = ort.Module(
-                self._files[f"{part}training_model"],
-                self._state,
-                self._files[f"{part}eval_model"],
-                self._device,
-                self._options,
-            )
-            if self._prefix is not None and self._prefix_session is None:
-                self._prefix_session = InferenceSession(self._files["prefix_model"], self._options)
-        except KeyError as error:
-            raise EngineError(f"no path was given for the file {error}") from error
-        except OPEN_ERRORS as error:
-            raise EngineError(f"onnxruntime cannot open the artifacts: {error}") from error
+            self._module = ort.Module(training, self._state, evaluation, self._device, self.options)
+            self._optimizer_model = self._optimizer_model or Path(self._files["optimizer_model"]).read_bytes()
         count = self._module.get_parameters_size(True)
         if count != self.manifest.trainable_count:
             raise EngineError(
@@ -181,66 +178,11 @@ class NativeTrainer:
         self._open_optimizer()
 
     def _open_optimizer(self) -> None:
-        model = self._optimizer_bytes()
         # The C++ constructor takes only a path.
-        with tempfile.NamedTemporaryFile(suffix=".onnx") as stream:
-            stream.write(model)
+        with tempfile.NamedTemporaryFile(suffix=".onnx") as stream, opening("the optimizer model"):
+            stream.write(self._optimizer_model)
             stream.flush()
-            try:
-                self._optimizer = ort.Optimizer(stream.name, self._state, self._device, self._options)
-            except OPEN_ERRORS as error:
-                raise EngineError(f"onnxruntime cannot open the optimizer model: {error}") from error
-
-    def _optimizer_bytes(self) -> bytes:
-        if self._optimizer_model is None:
-            self._optimizer_model = Path(self._files["optimizer_model"]).read_bytes()
-        return self._optimizer_model
-
-    def _copy_in(self, parameters: NDArray[np.float32]) -> None:
-        value = ort.OrtValue.ortvalue_from_numpy(parameters, self._device)
-        self._module.copy_buffer_to_parameters(value, True)
-
-    def _evaluate(
-        self, pixel_values: NDArray[np.float32], labels: NDArray[np.int64]
-    ) -> tuple[float, NDArray[np.float32]]:
-        losses, logits = 0.0, []
-        for part, targets in zip(self._parts(self.features(pixel_values)), self._parts(labels), strict=True):
-            fetches = ort.OrtValueVector()
-            self._module.eval_step([np.ascontiguousarray(part), targets], fetches)
-            losses += float(fetches[0].numpy()) * len(part)
-            # OrtValue.numpy() may share memory with the value, which is freed after this iteration.
-            logits.append(np.array(fetches[1].numpy(), dtype=np.float32, copy=True))
-        return losses / len(labels), np.concatenate(logits)
-
-    def _parts(self, values: NDArray[Any]) -> Iterator[NDArray[Any]]:
-        """Yield the values in batches, to limit the memory of a forward pass."""
-        for start in range(0, len(values), self._batch):
-            yield values[start : start + self._batch]
-
-    def _check_batch(self, values: NDArray[np.float32]) -> None:
-        allowed = [self.manifest.model.input_shape]
-        if self._prefix is not None:
-            allowed.append(self._prefix.shape)
-        shape = values.shape
-        if values.dtype != np.float32 or shape[1:] not in allowed or not shape[0]:
-            raise EngineError(f"a batch is {values.dtype} {shape}, expected float32 [n, …] with … in {allowed}")
-
-    def _check_labels(self, labels: NDArray[np.int64], count: int) -> None:
-        if labels.dtype != np.int64 or labels.shape != (count,):
-            raise EngineError(f"labels are {labels.dtype} {labels.shape}, expected int64 ({count},)")
-        if count and not (labels.min() >= 0 and labels.max() < len(self.manifest.model.classes)):
-            raise EngineError(f"labels must be between 0 and {len(self.manifest.model.classes) - 1}")
-
-
-_MODEL_GRAPH, _GRAPH_INITIALIZER = 7, 5
-_TENSOR_DIMS, _TENSOR_TYPE, _TENSOR_NAME, _TENSOR_RAW = 1, 2, 8, 9
-_FLOAT = 1
-_VARINT, _EIGHT_BYTES, _LENGTH, _FOUR_BYTES = 0, 1, 2, 5
-# Maximum bytes of a varint, because each byte stores 7 of at most 64 bits.
-_LONGEST_VARINT = 10
-_HINT = "rebuild the artifacts"
-Span = tuple[int, int]
-"""Start and end of a byte range; the end is exclusive."""
+            self._optimizer = ort.Optimizer(stream.name, self._state, self._device, self.options)
 
 
 def with_learning_rate(optimizer_model: bytes, initializer: str, learning_rate: float) -> bytes:

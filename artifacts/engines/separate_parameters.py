@@ -40,10 +40,10 @@ def separate_parameters(graph: StaticGraph) -> tuple[StaticGraph, tuple[int, ...
     Return None if an operator needs the whole vector, as those of a stateful optimizer do.
     """
     count = graph.shapes[PARAMETERS]
-    gradients = [node for node in graph.nodes if node.kind == "Concat" and graph.shapes[node.outputs[0]] == count]
+    gradients = [node for node in graph.nodes if node.kind == "Concat" and graph.shapes[node.output[0]] == count]
     if not gradients:
         return None
-    sizes = tuple(prod(graph.shapes[name]) for name in gradients[0].inputs)
+    sizes = tuple(prod(graph.shapes[name]) for name in gradients[0].input)
     try:
         return _Separation(graph, sizes).result(), sizes
     except _NeedsVectorError:
@@ -68,12 +68,12 @@ class _Separation:
     def result(self) -> StaticGraph:
         """Return the new graph."""
         for node in self._graph.nodes:
-            self._add(replace(node, inputs=tuple(self._renamed.get(name, name) for name in node.inputs)))
+            self._add(replace(node, input=tuple(self._renamed.get(name, name) for name in node.input)))
         new = self._vectors[NEW_PARAMETERS]
         for part, name in zip(self._values(new), part_names(NEW_PARAMETERS, len(self._sizes)), strict=True):
             # A change of the shape would copy the tensor at the end of the graph.
             maker = self._makers[part]
-            source = maker.inputs[0] if maker.kind == "Reshape" else part
+            source = maker.input[0] if maker.kind == "Reshape" else part
             self._emit("Identity", (source,), self._shapes[source], name)
         given = [name for name in self._graph.inputs if name not in self._inputs]
         parts = [part for name in self._inputs for part in self._vectors[name].parts]
@@ -86,16 +86,16 @@ class _Separation:
         )
 
     def _add(self, node: Node) -> None:
-        output = node.outputs[0]
-        vectors = [self._vectors[name] for name in node.inputs if name in self._vectors]
+        output = node.output[0]
+        vectors = [self._vectors[name] for name in node.input if name in self._vectors]
         if node.kind == "Concat" and self._shapes[output] == (sum(self._sizes),):
-            self._vectors[output] = _Vector(node.inputs)
+            self._vectors[output] = _Vector(node.input)
         elif not vectors:
             self._makers[output] = node
         elif node.kind == "Slice":
             self._renamed[output] = self._sliced(node)
         elif node.kind == "ReduceSum" and prod(self._shapes[output]) == 1:
-            self._makers[output] = Node("Sum", tuple(self._sums(vectors[0])), node.outputs, {})
+            self._makers[output] = Node("Sum", tuple(self._sums(vectors[0])), node.output, {})
         elif node.kind in ("Add", "Sub", "Mul") and len(vectors) == 2:
             self._vectors[output] = _Vector(tuple(self._combined(node.kind, *vectors)))
         elif node.kind == "Mul":
@@ -105,18 +105,18 @@ class _Separation:
 
     def _sliced(self, node: Node) -> str:
         """Return the part that a node cuts out of the parameters."""
-        start, end = (int(self._constants[name].reshape(-1)[0]) for name in node.inputs[1:3])
+        start, end = (int(self._constants[name].reshape(-1)[0]) for name in node.input[1:3])
         starts = [0, *accumulate(self._sizes)]
-        if node.inputs[0] not in self._inputs or start not in starts[:-1] or starts[starts.index(start) + 1] != end:
+        if node.input[0] not in self._inputs or start not in starts[:-1] or starts[starts.index(start) + 1] != end:
             raise _NeedsVectorError
-        return self._vectors[node.inputs[0]].parts[starts.index(start)]
+        return self._vectors[node.input[0]].parts[starts.index(start)]
 
     def _sums(self, vector: _Vector) -> list[str]:
         return [self._emit("ReduceSum", (part,), (), attributes={"keepdims": 0}) for part in self._values(vector)]
 
     def _scaled(self, node: Node, vector: _Vector) -> _Vector:
         """Multiply a vector by a scalar later, together with its other factors."""
-        (scalar,) = (name for name in node.inputs if name not in self._vectors)
+        (scalar,) = (name for name in node.input if name not in self._vectors)
         if prod(self._shapes[scalar]) != 1:
             raise _NeedsVectorError
         return replace(vector, factor=self._emit("Mul", (vector.factor, scalar), ()) if vector.factor else scalar)
@@ -133,13 +133,13 @@ class _Separation:
     def _plus_scaled(self, part: str, gradient: str, factor: str) -> str:
         """Return `part` + `factor` * `gradient`. If the gradient is a matrix product, scale its smaller factor."""
         shape, matrix = self._shapes[part], self._makers.get(gradient)
-        product = self._makers.get(matrix.inputs[0]) if matrix and matrix.kind == "Reshape" else None
-        if product is None or product.kind != "MatMul" or len(self._shapes[product.outputs[0]]) != 2:
+        product = self._makers.get(matrix.input[0]) if matrix and matrix.kind == "Reshape" else None
+        if product is None or product.kind != "MatMul" or len(self._shapes[product.output[0]]) != 2:
             return self._emit("Add", (part, self._emit("Mul", (gradient, factor), shape)), shape)
-        sides = list(product.inputs)
+        sides = list(product.input)
         smaller = min((0, 1), key=lambda side: prod(self._shapes[sides[side]]))
         sides[smaller] = self._emit("Mul", (sides[smaller], factor), self._shapes[sides[smaller]])
-        extents = self._shapes[product.outputs[0]]
+        extents = self._shapes[product.output[0]]
         change = self._emit("MatMul", tuple(sides), extents)
         return self._reshape(self._emit("Add", (change, self._reshape(part, extents)), extents), shape)
 

@@ -7,7 +7,7 @@ becomes a constant.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
@@ -15,7 +15,12 @@ import onnx
 from numpy.typing import NDArray
 from onnx import NodeProto, TensorProto, helper, numpy_helper, shape_inference
 
-from fedbus.artifacts.engines.sessions import InferenceSession, ort
+from fedbus.artifacts.engines.sessions import (
+    InferenceSession,
+    ort,
+    session_options,
+)
+from fedbus.artifacts.graphs import IR_VERSION, attributes_of, needed_nodes
 
 Array = NDArray[Any]
 Shape = tuple[int, ...]
@@ -32,8 +37,8 @@ class Node:
     """An operator with its attributes by name. An input that is left out has an empty name."""
 
     kind: str
-    inputs: tuple[str, ...]
-    outputs: tuple[str, ...]
+    input: tuple[str, ...]
+    output: tuple[str, ...]
     attributes: Mapping[str, Any]
 
 
@@ -76,7 +81,7 @@ def with_batch_size(model: onnx.ModelProto, batch: int, outputs: Sequence[str]) 
     constants = {
         tensor.name: numpy_helper.to_array(tensor) for tensor in model.graph.initializer if tensor.name not in weights
     }
-    nodes = _needed(list(fixed.graph.node), outputs)
+    nodes = needed_nodes(fixed.graph.node, outputs)
     while True:
         shapes = _inferred_shapes(fixed, nodes, constants)
         known = _known_nodes(nodes, constants, shapes)
@@ -84,36 +89,17 @@ def with_batch_size(model: onnx.ModelProto, batch: int, outputs: Sequence[str]) 
             break
         constants |= _evaluated(known, constants, shapes, model.opset_import)
         nodes = [node for node in nodes if node.output[0] not in constants]
-    nodes = _needed(nodes, outputs)
+    nodes = needed_nodes(nodes, outputs)
     if unknown := [name for node in nodes for name in node.output if name and name not in shapes]:
         raise NotBatchableError(f"the shape of {unknown[0]} is not known for a batch of {batch} examples")
     return StaticGraph(
-        tuple(map(_plain_node, nodes)),
+        tuple(Node(node.op_type, tuple(node.input), tuple(node.output), attributes_of(node)) for node in nodes),
         tuple(given.name for given in model.graph.input),
         shapes,
         constants,
         weights,
         next(entry.version for entry in model.opset_import if not entry.domain),
     )
-
-
-def without_unused(graph: StaticGraph, outputs: Sequence[str]) -> StaticGraph:
-    """Return the graph without nodes that none of the outputs depend on."""
-    needed, kept = set(outputs), list[Node]()
-    for node in reversed(graph.nodes):
-        if needed.intersection(node.outputs):
-            kept.append(node)
-            needed.update(node.inputs)
-    return replace(graph, nodes=tuple(reversed(kept)))
-
-
-def _needed(nodes: Sequence[NodeProto], outputs: Sequence[str]) -> list[NodeProto]:
-    needed, kept = set(outputs), []
-    for node in reversed(nodes):
-        if needed.intersection(node.output):
-            kept.append(node)
-            needed.update(node.input)
-    return kept[::-1]
 
 
 def _is_large(tensor: TensorProto) -> bool:
@@ -158,11 +144,11 @@ def _evaluated(
     nodes: Sequence[NodeProto], constants: dict[str, Array], shapes: Mapping[str, Shape], opsets: Any
 ) -> dict[str, Array]:
     """Return the results of nodes with constant inputs, by name."""
-    values = {
-        node.output[0]: np.array(shapes[node.input[0]], np.int64)[_span(node)]
-        for node in nodes
-        if node.op_type == "Shape"
-    }
+    values = {}
+    for node in nodes:
+        if node.op_type == "Shape":
+            span = attributes_of(node)
+            values[node.output[0]] = np.array(shapes[node.input[0]], np.int64)[span.get("start", 0) : span.get("end")]
     others = [node for node in nodes if node.op_type != "Shape"]
     if not others:
         return values
@@ -171,28 +157,12 @@ def _evaluated(
     names = [name for node in others for name in node.output if name]
     results = [helper.make_empty_tensor_value_info(name) for name in names]
     graph = helper.make_graph(others, "constants", [], results, given)
-    # onnxruntime 1.19 reads IR versions up to 10.
-    model = helper.make_model(graph, opset_imports=opsets, ir_version=10)
-    options = ort.SessionOptions()
-    options.intra_op_num_threads = 1
+    model = helper.make_model(graph, opset_imports=opsets, ir_version=IR_VERSION)
+    options = session_options(1)
     options.log_severity_level = 3
     options.graph_optimization_level = ort.GraphOptimizationLevel.ORT_DISABLE_ALL
     session = InferenceSession(model.SerializeToString(), options)
     return values | dict(zip(names, map(np.asarray, session.run(names, {})), strict=True))
-
-
-def _span(node: NodeProto) -> slice:
-    attributes = {attribute.name: attribute.i for attribute in node.attribute}
-    return slice(attributes.get("start", 0), attributes.get("end"))
-
-
-def _plain_node(node: NodeProto) -> Node:
-    attributes = {attribute.name: helper.get_attribute_value(attribute) for attribute in node.attribute}
-    return Node(node.op_type, tuple(node.input), tuple(node.output), attributes)
-
-
-IR_VERSION = 10
-"""Every onnxruntime since 1.19 reads this ONNX IR version."""
 
 
 class GraphBuilder:

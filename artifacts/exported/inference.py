@@ -55,23 +55,18 @@ def inference_model(
     # Imported here, because onnx loads slowly.
     import onnx
 
-    from fedbus.artifacts.exported.whole_graph import (
-        add_standardisation,
-        return_quantity,
-        whole_eval_model,
-        whole_predict_model,
-    )
+    from fedbus.artifacts.exported import whole_graph
 
     source = PIXELS if isinstance(manifest.model, ImageSpec) else INPUTS
-    build = whole_eval_model if "eval_model" in files else whole_predict_model
+    build = whole_graph.whole_eval_model if "eval_model" in files else whole_graph.whole_predict_model
     try:
         model = build(manifest, files, weights, source)
     except (OSError, ValueError, KeyError, onnx.checker.ValidationError) as error:
         raise ModelExportError(f"the graph of the artifacts cannot be used: {error}", hint="build them again") from None
     if scaling is not None:
-        add_standardisation(model, source, scaling)
+        whole_graph.add_standardisation(model, source, scaling)
         properties[SCALING] = scaling.model_dump_json()
-    return_quantity(model, manifest.model)
+    whole_graph.return_quantity(model, manifest.model)
     model.producer_name = "fedbus"
     onnx.helper.set_model_props(
         model, {KIND: manifest.kind, MODEL_SPEC: manifest.model.model_dump_json(), **properties}

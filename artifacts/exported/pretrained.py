@@ -14,7 +14,7 @@ from safetensors.numpy import load_file, save
 
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import POOLING, TOKENIZER, ArtifactManifest
-from fedbus.artifacts.model_input import RESIZING, input_of
+from fedbus.artifacts.model_input import RESIZING, class_settings, input_of
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import LORA_SCALE, parse_mode
 from fedbus.artifacts.weights import Weights, complete_weights, merge_lora, saved_names
@@ -68,13 +68,7 @@ def write_pretrained(
         ManifestError: the model takes neither images nor texts to classify.
         ModelExportError: the model cannot be written in this layout; see ``whole_tensors``.
     """
-    classes = manifest.model.classes
-    full_config = {
-        **config,
-        "architectures": [manifest.model.architecture],
-        "id2label": {str(index): name for index, name in enumerate(classes)},
-        "label2id": {name: index for index, name in enumerate(classes)},
-    }
+    full_config = {**config, "architectures": [manifest.model.architecture], **class_settings(manifest.model.classes)}
     tensors = whole_tensors(manifest, weights)
     written = [
         _write(folder / CONFIG, _as_json(full_config)),

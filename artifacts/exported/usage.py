@@ -13,7 +13,7 @@ from fedbus.artifacts.exported.inference import MODEL_SPEC
 from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
 from fedbus.artifacts.manifest import POOLING, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
-from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
+from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.files import some_of
 from fedbus.data.image_format import ImageFormat, Resizing
@@ -45,7 +45,7 @@ def usage(
         table: the schema of the table with the training data, if any.
     """
     if isinstance(manifest.model, TextClassifierSpec):
-        return text_usage(manifest, pretrained=pretrained, onnx=onnx)
+        return _text_usage(manifest, pretrained=pretrained, onnx=onnx)
     if not isinstance(manifest.model, ImageSpec):
         program = _with_examples(manifest.model, onnx, table) if onnx else ""
         columns = _columns(manifest.model, scaling, onnx) if scaling else ""
@@ -58,8 +58,8 @@ def usage(
 
 def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> str:
     """Return the program for a model of vectors or text: for rows of its table, or else for arrays."""
-    if table is not None and has_plain_cells(table):
-        return table_usage(table, _output(model, file))
+    if table is not None and _has_plain_cells(table):
+        return _table_usage(table, _output(model, file))
     content = "token ids" if isinstance(model, TextSpec) else "values"
     shape = ", ".join(map(str, model.input_shape))
     return f"""## Use it
@@ -76,7 +76,7 @@ examples = numpy.zeros((1, {shape}), "float32")
 
 def _output(model: ModelFacts, file: str) -> str:
     """Return the end of a program. It prints the prediction for each of the `examples`, which are an array."""
-    if isinstance(model, VectorSpec) and model.quantity is not None:
+    if quantity_in(model):
         return f"""session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
 print(session.run(["{QUANTITY}"], {{"{INPUTS}": examples}})[0])"""
     # A text model returns logits for every position. The program predicts only the token after the last one.
@@ -104,7 +104,7 @@ def _columns(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
         # Line breaks and vertical bars in a column name would break the table.
         cell = " ".join(name.split()).replace("|", "\\|")
         lines.append(f"| {cell} | {mean:.9g} | {deviation:.9g} |")
-    if isinstance(model, VectorSpec) and model.quantity is not None:
+    if quantity_in(model):
         return "\n".join(lines)
     return "\n".join([*lines, "", f"The classes, in the order of the logits: {some_of(model.classes, 100)}."])
 
@@ -185,14 +185,8 @@ print(json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC}"])["c
 _TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we meet at noon?"]'
 
 
-def text_usage(manifest: ArtifactManifest, *, pretrained: bool, onnx: str) -> str:
-    """Return Markdown with programs that load the exported files, or an empty text if there is nothing to describe.
-
-    Args:
-        manifest: the manifest of the artifacts that the model was trained with.
-        pretrained: whether ``from_pretrained`` of transformers can load the folder.
-        onnx: the name of the ONNX file, or an empty text.
-    """
+def _text_usage(manifest: ArtifactManifest, *, pretrained: bool, onnx: str) -> str:
+    """Return the programs for a text classifier. The arguments are those of ``usage``."""
     programs = [_texts_with_onnxruntime(onnx, has_tokenizer=TOKENIZER in manifest.files)] if onnx else []
     if pretrained:
         programs.append(_texts_with_transformers(manifest))
@@ -270,12 +264,12 @@ _GAPS = ["", "-", "?", "na", "n/a", "nan", "null"]
 _TRUE = ["1", *sorted(YES)]
 
 
-def has_plain_cells(schema: TableSchema) -> bool:
+def _has_plain_cells(schema: TableSchema) -> bool:
     """Return whether a CSV file can have the columns. It cannot if a cell has several numbers, as in NPZ files."""
     return all(column.width == 1 for column in schema.columns if isinstance(column, NumberColumn))
 
 
-def table_usage(schema: TableSchema, output: str) -> str:
+def _table_usage(schema: TableSchema, output: str) -> str:
     """Return Markdown with an example of a CSV file, and with a program that prints the predictions for its rows.
 
     Args:

@@ -13,8 +13,9 @@ from onnx import TensorProto, compose, helper, numpy_helper
 from fedbus.artifacts import graph_names as names
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.graph_names import LOGITS, QUANTITY
+from fedbus.artifacts.graphs import rename_values, replace_all
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
+from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 from fedbus.artifacts.normalisation import standardised_levels
 from fedbus.artifacts.weights import Weights
 from fedbus.data.files import some_of
@@ -48,14 +49,12 @@ def whole_predict_model(manifest: ArtifactManifest, files: Mapping[str, Path], w
     model = _with_weights(files["predict"], weights)
     parameters = np.concatenate([weights[tensor.name].reshape(-1) for tensor in manifest.trainable])
     model.graph.initializer.append(numpy_helper.from_array(parameters, names.PARAMETERS))
-    inputs = [value for value in model.graph.input if value.name != names.PARAMETERS]
-    del model.graph.input[:]
-    model.graph.input.extend(inputs)
+    replace_all(model.graph.input, (value for value in model.graph.input if value.name != names.PARAMETERS))
     if prefix := files.get("exact_prefix", files.get("prefix")):
         model = compose.merge_models(
             _with_weights(prefix, weights), model, [(names.FEATURES, names.FEATURES)], prefix1="frozen."
         )
-    _rename(model.graph, {model.graph.input[0].name: source, model.graph.output[0].name: LOGITS})
+    rename_values(model.graph, {model.graph.input[0].name: source, model.graph.output[0].name: LOGITS})
     return model
 
 
@@ -70,8 +69,7 @@ def add_standardisation(model: Any, source: str, scaling: Scaling) -> None:
         make_node("Div", ["scaling.centred", "scaling.deviation"], ["scaling.exact"]),
         make_node("Cast", ["scaling.exact"], [standardised], to=onnx.TensorProto.FLOAT),
     ]
-    for position, node in enumerate(scaling_nodes):
-        graph.node.insert(position, node)
+    replace_all(graph.node, [*scaling_nodes, *graph.node])
     graph.initializer.extend(
         numpy_helper.from_array(np.array(values, np.float64), name)
         for name, values in (("scaling.mean", scaling.mean), ("scaling.deviation", scaling.deviation))
@@ -87,58 +85,37 @@ def _with_weights(path: Path, weights: Weights) -> Any:
     return model
 
 
-def _rename(graph: Any, changes: Mapping[str, str]) -> None:
-    for value in (*graph.input, *graph.output):
-        value.name = changes.get(value.name, value.name)
-    for node in graph.node:
-        for values in (node.input, node.output):
-            values[:] = [changes.get(name, name) for name in values]
-
-
 def return_quantity(model: Any, spec: ModelFacts) -> None:
     """Replace the only output of an ONNX model, float32 [n, levels], by QUANTITY. Do not change a classifier."""
-    if not isinstance(spec, VectorSpec) or spec.quantity is None:
+    if (quantity := quantity_in(spec)) is None:
         return
-    levels = standardised_levels(spec.classes, spec.quantity).astype(np.float64)
+    levels = standardised_levels(spec.classes, quantity).astype(np.float64)
     low, high = levels[0], levels[-1]
-    graph, steps = model.graph, _Steps(helper.make_node)
-    outputs = graph.output[0].name
+    graph, earlier, outputs = model.graph, len(model.graph.node), model.graph.output[0].name
+
+    def add(operator: str, *inputs: str, result: str = "", **attributes: Any) -> str:
+        name = result or f"quantity.step_{len(graph.node) - earlier}"
+        graph.node.append(helper.make_node(operator, inputs, [name], **attributes))
+        return name
+
     # The same computation as `standardised_estimates` in `fedbus.artifacts.normalisation`.
     from_low, from_high = (
-        steps.add(
-            "Sqrt", steps.add("Neg", steps.add("Cast", steps.add("Gather", outputs, at, axis=1), to=TensorProto.DOUBLE))
-        )
+        add("Sqrt", add("Neg", add("Cast", add("Gather", outputs, at, axis=1), to=TensorProto.DOUBLE)))
         for at in ("quantity.first", "quantity.last")
     )
-    is_below = steps.add("Greater", from_high, steps.add("Max", from_low, "quantity.range"))
-    standardised = steps.add("Add", steps.add("Where", is_below, steps.add("Neg", from_low), from_low), "quantity.low")
-    scaled = steps.add("Mul", standardised, "quantity.deviation")
-    steps.add("Cast", steps.add("Add", scaled, "quantity.mean"), to=TensorProto.FLOAT, result=QUANTITY)
+    is_below = add("Greater", from_high, add("Max", from_low, "quantity.range"))
+    standardised = add("Add", add("Where", is_below, add("Neg", from_low), from_low), "quantity.low")
+    scaled = add("Mul", standardised, "quantity.deviation")
+    add("Cast", add("Add", scaled, "quantity.mean"), to=TensorProto.FLOAT, result=QUANTITY)
     constants = {
         "first": np.array(0, np.int64),
         "last": np.array(len(levels) - 1, np.int64),
         "range": high - low,
         "low": low,
-        "deviation": np.float64(spec.quantity.deviation),
-        "mean": np.float64(spec.quantity.mean),
+        "deviation": np.float64(quantity.deviation),
+        "mean": np.float64(quantity.mean),
     }
     graph.initializer.extend(
         numpy_helper.from_array(np.asarray(v), f"quantity.{name}") for name, v in constants.items()
     )
-    graph.node.extend(steps.nodes)
-    del graph.output[:]
-    graph.output.append(helper.make_tensor_value_info(QUANTITY, TensorProto.FLOAT, ["n"]))
-
-
-class _Steps:
-    """Nodes of a graph, each with one result."""
-
-    def __init__(self, make_node: Any) -> None:
-        self.nodes: list[Any] = []
-        self._make_node = make_node
-
-    def add(self, operator: str, *inputs: str, result: str = "", **attributes: int) -> str:
-        """Append a node and return the name of its result."""
-        name = result or f"quantity.step_{len(self.nodes)}"
-        self.nodes.append(self._make_node(operator, list(inputs), [name], **attributes))
-        return name
+    replace_all(graph.output, [helper.make_tensor_value_info(QUANTITY, TensorProto.FLOAT, ["n"])])

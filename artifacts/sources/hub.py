@@ -15,15 +15,17 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+import transformers
 from huggingface_hub import HfApi, hf_hub_download
 from huggingface_hub.errors import HFValidationError, RepositoryNotFoundError
 from tqdm.std import tqdm
 from transformers.utils import cached_file
-from transformers.utils.logging import get_verbosity, set_verbosity, set_verbosity_error
+from transformers.utils.logging import disable_progress_bar, get_verbosity, set_verbosity, set_verbosity_error
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.progress import Progress, Stage, repeating
 from fedbus.data.encodings import read_text
+from fedbus.data.files import some_of
 from fedbus.data.texts import TOKENIZER_NAME
 from fedbus.data.vocabulary_files import VOCABULARIES, converted_tokenizer
 
@@ -62,6 +64,7 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
     Raises ExportError before the block runs when `source` is neither a folder nor a downloaded model, and
     the hub does not have it or cannot be reached.
     """
+    disable_progress_bar()
     check_exists(source)
     weights = [f"{name}{end}" for name in _WEIGHTS.values() for end in _ENDS]
     if stage and not Path(source).is_dir() and not any(_is_cached(source, name) for name in weights):
@@ -88,6 +91,27 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
         raise ExportError(f"cannot load {source!r}: {_one_line(error)}", hint=_HINT) from error
     finally:
         set_verbosity(verbosity)
+
+
+def config_of(source: str) -> Any:
+    """Return the configuration of a model, or None if it cannot be loaded. Loading the model then raises the error."""
+    with suppress(ExportError), loading(source):
+        return transformers.AutoConfig.from_pretrained(source)
+    return None
+
+
+def load_pretrained(model_class: Any, source: str, *, optional: tuple[str, ...] = (), **options: Any) -> Any:
+    """Load a text model in float32 with a class of transformers, such as `AutoModel`.
+
+    Raises ExportError if weights are missing, except those whose names begin with one of `optional`.
+    """
+    with loading(source):
+        model, loaded = model_class.from_pretrained(source, dtype="float32", output_loading_info=True, **options)
+    if missing := sorted(name for name in loaded["missing_keys"] if not name.startswith(optional)):
+        raise ExportError(f"{source!r} lacks weights: {some_of(missing)}")
+    # Otherwise the key-value cache for generating text would be exported as additional outputs.
+    model.config.use_cache = False
+    return model
 
 
 def _one_line(error: Exception) -> str:

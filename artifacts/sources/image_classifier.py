@@ -12,12 +12,11 @@ import torch
 from transformers import AutoConfig, AutoModelForImageClassification, PreTrainedModel
 from transformers.core_model_loading import revert_weight_conversion
 from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING
-from transformers.utils.logging import disable_progress_bar
 
 from fedbus.artifacts.building.trainable_model import head_parameters
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import DEFAULT_KIND
-from fedbus.artifacts.model_input import RESIZING, SIZE_HINT, describe_resizing, image_steps
+from fedbus.artifacts.model_input import RESIZING, SIZE_HINT, class_settings, describe_resizing, image_steps
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.hub import card_licence, json_file, loading
@@ -124,12 +123,7 @@ def saved_names(model: PreTrainedModel) -> dict[str, str]:
 
 
 def load_base(
-    source: str,
-    *,
-    licence: str | None = None,
-    classes: Sequence[str] | None = None,
-    seed: int = 0,
-    stage: Stage = lambda _: None,
+    source: str, *, classes: Sequence[str] | None = None, seed: int = 0, stage: Stage = lambda _: None
 ) -> BaseModel:
     """Load a model from a local folder (as `save_pretrained` writes it) or by its name on the Hugging Face hub.
 
@@ -141,7 +135,6 @@ def load_base(
         ExportError: the model does not exist, is not an image classifier or lacks weights, its image processor settings
             do not fit it, or `classes` is invalid. A model without a classification head needs `classes`.
     """
-    disable_progress_bar()
     with loading(source, stage):
         config = AutoConfig.from_pretrained(source)
         if type(config) not in MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING:
@@ -172,7 +165,7 @@ def load_base(
         name=Path(source).name or source,
         mean=steps.mean,
         std=steps.std,
-        licence=licence or card_licence(source),
+        licence=card_licence(source),
         origin={"source": source, "revision": getattr(config, "_commit_hash", None), "processor": processor},
         size=size,
         resizing=steps.resizing,
@@ -242,8 +235,7 @@ def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
         if layer is outputs[-1] or layer.weight.shape[1] != len(order):
             for values in layer.parameters():
                 values.data = values.data[order]
-    model.config.id2label = dict(enumerate(classes))
-    model.config.label2id = {name: index for index, name in enumerate(classes)}
+    model.config.update(class_settings(classes))
 
 
 def replace_head(base: BaseModel, classes: Sequence[str], *, seed: int) -> BaseModel:
@@ -258,8 +250,7 @@ def replace_head(base: BaseModel, classes: Sequence[str], *, seed: int) -> BaseM
         )
     classes = make_unique(classes)
     config = type(base.model.config).from_dict(base.model.config.to_dict())
-    config.id2label = dict(enumerate(classes))
-    config.label2id = {name: index for index, name in enumerate(classes)}
+    config.update(class_settings(classes))
     config._attn_implementation = "eager"
     model = type(base.model)(config)
     head = head_parameters(model)

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import torch
-from transformers import AutoConfig, AutoModelForCausalLM
+from transformers import AutoModelForCausalLM
 from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING
-from transformers.utils.logging import disable_progress_bar
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.declared_model import Model, Text
-from fedbus.artifacts.sources.hub import card_licence, loading, tokenizer_file
-from fedbus.data.files import some_of
+from fedbus.artifacts.sources.hub import card_licence, config_of, load_pretrained, tokenizer_file
 from fedbus.data.texts import BYTES, open_tokenizer
 
 MAX_CLASSES = 10_000
@@ -22,15 +19,11 @@ onnxruntime returns all of them after each training step, so a large vocabulary 
 
 def is_language_model(source: str) -> bool:
     """Return whether a folder or a model on the hub is a causal language model. False if it cannot be loaded."""
-    try:
-        with loading(source):
-            return type(AutoConfig.from_pretrained(source)) in MODEL_FOR_CAUSAL_LM_MAPPING
-    except ExportError:
-        # A later attempt to load the model raises the same error.
-        return False
+    config = config_of(source)
+    return config is not None and type(config) in MODEL_FOR_CAUSAL_LM_MAPPING
 
 
-def load_language_model(source: str, *, tokens: int, licence: str | None = None) -> Model:
+def load_language_model(source: str, *, tokens: int) -> Model:
     """Load a language model from a local folder (as `save_pretrained` writes it) or by its name on the hub.
 
     `tokens` is the number of tokens in an example, which is a window of a text. Class names are the tokens in the
@@ -41,14 +34,8 @@ def load_language_model(source: str, *, tokens: int, licence: str | None = None)
             that of its tokenizer, or it does not support windows this long.
         TextError: the tokenizer cannot be read.
     """
-    disable_progress_bar()
-    with loading(source):
-        model, loaded = AutoModelForCausalLM.from_pretrained(source, dtype=torch.float32, output_loading_info=True)
-    if missing := sorted(loaded["missing_keys"]):
-        raise ExportError(f"{source!r} lacks weights: {some_of(missing)}")
+    model = load_pretrained(AutoModelForCausalLM, source)
     config = model.config
-    # Otherwise the key-value cache for generating text would be exported as additional outputs.
-    config.use_cache = False
     if config.vocab_size > MAX_CLASSES:
         raise ExportError(
             f"{source!r} has a vocabulary of {config.vocab_size:,} tokens; the limit is {MAX_CLASSES:,}",
@@ -63,7 +50,7 @@ def load_language_model(source: str, *, tokens: int, licence: str | None = None)
         input=Text(tokens, tokenizer=file),
         classes=_names(source, file, config.vocab_size),
         name=Path(source).name or source,
-        licence=licence or card_licence(source),
+        licence=card_licence(source),
     )
 
 

@@ -23,7 +23,7 @@ from types import ModuleType
 import torch
 from torch import nn
 
-from fedbus.artifacts.building.diagnosis import MAX_QUOTED, is_user_code, user_location
+from fedbus.artifacts.building.diagnosis import COLOURS, MAX_QUOTED, is_user_code, user_location
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_specs import QuantitySpec
 from fedbus.artifacts.sources.declared_model import UNNAMED, Images, Model, Text, Vectors, declared_input, with_labels
@@ -43,13 +43,12 @@ def is_function(source: str) -> bool:
 def load_function(
     source: str,
     *,
-    licence: str | None = None,
     classes: Sequence[str] | None = None,
     quantity: QuantitySpec | None = None,
     examples: ExampleFormat | None = None,
     seed: int = 0,
 ) -> Model:
-    """Return the model that ``FILE.py:function`` creates. ``licence`` and ``classes`` replace those of the model.
+    """Return the model that ``FILE.py:function`` creates. ``classes`` replace those of the model.
 
     The function may also be a class of modules or a variable. If it gives a module alone, the module takes the
     ``examples`` of a dataset. With ``quantity``, the classes are levels of a quantity that the model estimates.
@@ -77,10 +76,10 @@ def load_function(
         except FileNotFoundError as error:
             # The program may expect to run in its own folder, where its weights are.
             if not error.filename or not (path.parent / error.filename).exists():
-                raise program_error(source, path, error) from error
+                raise _program_error(source, path, error) from error
             with chdir(path.parent):
                 model = _create(path, name, examples)
-    named = replace(model, name=path.stem if model.name == UNNAMED else model.name, licence=licence or model.licence)
+    named = replace(model, name=path.stem if model.name == UNNAMED else model.name)
     return named if classes is None else with_labels(named, classes, quantity)
 
 
@@ -88,7 +87,7 @@ def _create(path: Path, name: str, examples: ExampleFormat | None) -> Model:
     """Run a file and return the model that a name in it stands for. Raise FileNotFoundError if it misses a file."""
     source = f"{path.name}:{name}"
     try:
-        with run_program(path) as program:
+        with _run_program(path) as program:
             if not hasattr(program, name):
                 raise ExportError(f"{path.name} has no {name}{_candidates(program)}", hint=f"add it: {_EXAMPLE}")
             value = getattr(program, name)
@@ -100,12 +99,12 @@ def _create(path: Path, name: str, examples: ExampleFormat | None) -> Model:
                     )
                 value = value()
             model = _as_model(value, source, examples)
-            return replace(model, module=plain_module(model.module, model.input))
+            return replace(model, module=_plain_module(model.module, model.input))
     except FileNotFoundError:
         raise
     except (Exception, SystemExit) as error:
         # The program may raise any exception. The exception's own message explains the failure best.
-        raise program_error(source, path, error) from error
+        raise _program_error(source, path, error) from error
 
 
 def _as_model(value: object, source: str, examples: ExampleFormat | None) -> Model:
@@ -151,7 +150,7 @@ _PARALLEL = (nn.DataParallel, nn.parallel.DistributedDataParallel)
 _LazyModule = nn.modules.lazy.LazyModuleMixin
 
 
-def plain_module(module: nn.Module, described: Images | Vectors | Text) -> nn.Module:
+def _plain_module(module: nn.Module, described: Images | Vectors | Text) -> nn.Module:
     """Return a module without `torch.compile` and `DataParallel`, on the CPU, in float32 and with all its parameters.
 
     A forward pass with the `described` input creates the parameters of lazy layers. This changes the module itself.
@@ -241,7 +240,7 @@ _standard_modules = _StandardModules()
 
 
 @contextmanager
-def run_program(path: Path) -> Iterator[ModuleType]:
+def _run_program(path: Path) -> Iterator[ModuleType]:
     """Run a file, and forget the modules that an earlier program imported from its own folders.
 
     The file can import modules beside it, the packages around it, and modules in the current folder. Its name is not
@@ -318,7 +317,6 @@ def _is_own(module: ModuleType) -> bool:
 
 
 _NEEDS_GPU = re.compile(r"CUDA|NVIDIA|\bmps\b|\bMPS\b")
-_COLOURS = re.compile(r"\x1b\[\d*m")
 _HINTS = {
     "weights_only": "pass weights_only=False to torch.load if you trust the file",
     "no known parent package": "add an empty file __init__.py to its folder",
@@ -331,7 +329,7 @@ _HINTS = {
 """Hints by a part of the exception's message."""
 
 
-def program_error(source: str, file: Path, error: BaseException) -> FedbusError:
+def _program_error(source: str, file: Path, error: BaseException) -> FedbusError:
     """Return the error for an exception that a program has raised. `source` names the program in the message."""
     where = user_location(error)
     if isinstance(error, FedbusError):
@@ -342,7 +340,7 @@ def program_error(source: str, file: Path, error: BaseException) -> FedbusError:
             f"{source} ends the program{where}",
             hint="give arguments of its command line default values, or read them below if __name__ == '__main__'",
         )
-    message = shorten(_COLOURS.sub("", str(error)), MAX_QUOTED, placeholder=" …")
+    message = shorten(COLOURS.sub("", str(error)), MAX_QUOTED, placeholder=" …")
     return ExportError(f"{source} fails{where}: {type(error).__name__}: {message}", hint=_hint(message, file, error))
 
 

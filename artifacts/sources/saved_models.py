@@ -13,7 +13,6 @@ from typing import Any
 
 import torch
 import transformers
-from transformers.utils.logging import disable_progress_bar
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.exported.pretrained import ADAPTER_CONFIG, CARD, CONFIG, PROCESSOR
@@ -107,7 +106,6 @@ def _merged(source: str, cache: Path, report: Callable[[str], None]) -> Path:
     settings = json_file(source, ADAPTER_CONFIG)
     base = _base_of(source, str(settings.get("base_model_name_or_path") or ""))
     report(f"merging the adapter {source} into its base model {base}")
-    disable_progress_bar()
     with loading(source), warnings.catch_warnings():
         warnings.simplefilter("ignore")
         model = _merge(source, base, settings)

@@ -124,18 +124,18 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> SuggestedModel:
             model = SuggestedModel(
                 ConvolutionalNetwork(size, channels, len(dataset.classes)),
                 Images(size, channels),
-                options=BuildOptions("full", "adamw", learning_rate=0.005, seed=seed),
+                options=BuildOptions("full", "adamw", learning_rate=0.005),
                 reason="two convolutions learn shapes from a few hundred images",
                 train_on="all",
             )
         elif dataset.tokens is not None:
-            model = _text_model(dataset, dataset.tokens, seed)
+            model = _text_model(dataset, dataset.tokens)
         else:
             values = dataset.values or 0
             model = SuggestedModel(
                 Perceptron(values, 1 if quantity else len(dataset.classes)),
                 Vectors(values),
-                options=BuildOptions("full", "adamw", learning_rate=_rate_for_vectors(dataset), seed=seed),
+                options=BuildOptions("full", "adamw", learning_rate=_rate_for_vectors(dataset)),
                 reason="one hidden layer learns most tables as well in ten rounds as on a single computer",
             )
     named = replace(model, name=dataset.name[:100])
@@ -151,7 +151,7 @@ def _rate_for_vectors(dataset: DatasetManifest) -> float:
     return 0.05 if numbers <= MANY_NUMBERS else 0.005
 
 
-def _text_model(dataset: DatasetManifest, tokens: int, seed: int) -> SuggestedModel:
+def _text_model(dataset: DatasetManifest, tokens: int) -> SuggestedModel:
     if dataset.vocabulary is None:
         raise ExportError(
             "fedbus suggests no language model",
@@ -163,6 +163,6 @@ def _text_model(dataset: DatasetManifest, tokens: int, seed: int) -> SuggestedMo
         TokenSequences(dataset.vocabulary, length, len(dataset.classes)),
         # No token has this id, so every tokenizer can be used.
         Text(tokens, dataset.vocabulary, padding=dataset.vocabulary),
-        options=BuildOptions("full", "adamw", learning_rate=0.3, seed=seed),
+        options=BuildOptions("full", "adamw", learning_rate=0.3),
         reason="weights for parts of words learn from few texts, where networks with random weights do not",
     )

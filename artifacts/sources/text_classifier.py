@@ -19,15 +19,13 @@ from transformers.models.auto.modeling_auto import (
     MODEL_FOR_MASKED_LM_MAPPING,
     MODEL_FOR_SEQUENCE_CLASSIFICATION_MAPPING,
 )
-from transformers.utils.logging import disable_progress_bar
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import POOLING
 from fedbus.artifacts.model_specs import TextClassifierSpec
-from fedbus.artifacts.sources.hub import card_licence, loading, tokenizer_file
+from fedbus.artifacts.sources.hub import card_licence, config_of, load_pretrained, loading, tokenizer_file
 from fedbus.artifacts.sources.image_classifier import classes_of, has_classes, saved_names, sort_head
 from fedbus.data.class_names import bounded, make_unique
-from fedbus.data.files import some_of
 from fedbus.data.labelled_texts import MAX_TOKENS
 from fedbus.data.texts import BYTES, PADDING, TOKENIZER_NAME, Tokenizer, open_tokenizer
 
@@ -39,22 +37,17 @@ _CLASSIFIER = "ForSequenceClassification"
 class TextClassifier:
     """A text classifier to build artifacts from. Its module takes token ids int64 [n, tokens] and returns logits.
 
-    `origin` records in the manifest where the model is from, and how its exported files are used. `tokenizer` is the
+    `about` records in the manifest where the model is from, and how its exported files are used. `tokenizer` is the
     file of its tokenizer. Without one, its tokens are bytes.
     """
 
     module: torch.nn.Module
     spec: TextClassifierSpec
     name: str
-    origin: Mapping[str, Any]
+    about: Mapping[str, Any]
     tokenizer: Path | None
     kind = "text-classification"
     loss = None
-
-    @property
-    def about(self) -> Mapping[str, Any]:
-        """Origin of the model, for the manifest."""
-        return self.origin
 
     def describe(self, parameters: int) -> TextClassifierSpec:
         """Return the manifest's description of the model; `parameters` is the number of all its parameters."""
@@ -63,11 +56,7 @@ class TextClassifier:
 
 def is_text_classifier(source: str) -> bool:
     """Return whether a folder or a model on the hub is a text encoder or classifier. False if it cannot be loaded."""
-    try:
-        with loading(source):
-            config = AutoConfig.from_pretrained(source)
-    except ExportError:
-        # A later attempt to load the model raises the same error.
+    if (config := config_of(source)) is None:
         return False
     if _has_head(config):
         return type(config) in MODEL_FOR_SEQUENCE_CLASSIFICATION_MAPPING
@@ -82,7 +71,6 @@ def load_text_classifier(
     classes: Sequence[str] | None = None,
     tokens: int | None = None,
     frozen: bool = True,
-    licence: str | None = None,
     seed: int = 0,
 ) -> TextClassifier:
     """Load a text classifier from a local folder (as `save_pretrained` writes it) or by its name on the hub.
@@ -95,14 +83,12 @@ def load_text_classifier(
         classes: the class names of the new head.
         tokens: the length of a text, by default `MAX_TOKENS` or as many as the model supports.
         frozen: whether only the head will be trained.
-        licence: licence of the model, by default that of its card.
         seed: random seed of the new head.
 
     Raises:
         ExportError: the model does not exist, lacks weights, its tokenizer or a head, or does not support this length.
         TextError: the tokenizer cannot be read.
     """
-    disable_progress_bar()
     with loading(source):
         config = AutoConfig.from_pretrained(source)
     if config.is_encoder_decoder:
@@ -121,17 +107,17 @@ def load_text_classifier(
     if tokens is not None and tokens > longest:
         raise ExportError(f"texts of {tokens} tokens exceed the {longest} tokens that {source!r} supports")
     padding = getattr(config, "pad_token_id", None) or 0
-    if own and has_classes(config, names):
-        model = _load(AutoModelForSequenceClassification, source)
+    keeps_head = own and has_classes(config, names)
+    model_class = AutoModelForSequenceClassification if keeps_head else AutoModel
+    model = load_pretrained(model_class, source, optional=("pooler.",), attn_implementation="eager")
+    if keeps_head:
         sort_head(model, names)
         module: torch.nn.Module = MaskedClassifier(model, padding)
+        pooling = None
     else:
-        model = _load(AutoModel, source)
         module = MeanPoolingClassifier(
             model, padding, classes=len(names), frozen=frozen, seed=seed, tokenizer=tokenizer
         )
-    pooling = None
-    if isinstance(module, MeanPoolingClassifier):
         pooling = {"layers": list(module.layers), "length": module.length}
     origin = {
         "source": source,
@@ -149,26 +135,13 @@ def load_text_classifier(
         padding=padding,
         classes=bounded(names),
         parameters_total=1,
-        licence=licence or card_licence(source),
+        licence=card_licence(source),
     )
     return TextClassifier(module.eval(), spec, Path(source).name or source, origin, file)
 
 
 def _has_head(config: Any) -> bool:
     return any(name.endswith(_CLASSIFIER) for name in config.architectures or ())
-
-
-def _load(kind: Any, source: str) -> PreTrainedModel:
-    """Load the pretrained model. Raise ExportError if weights are missing, except those of an encoder's pooler."""
-    with loading(source):
-        model, loaded = kind.from_pretrained(
-            source, attn_implementation="eager", dtype=torch.float32, output_loading_info=True
-        )
-    if missing := sorted(name for name in loaded["missing_keys"] if not name.startswith("pooler.")):
-        raise ExportError(f"{source!r} lacks weights: {some_of(missing)}")
-    # Decoders would return their key-value cache as well.
-    model.config.use_cache = False
-    return model
 
 
 def _tensor_names(module: torch.nn.Module, model: PreTrainedModel) -> dict[str, str]:

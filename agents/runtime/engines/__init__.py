@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import importlib
 import pkgutil
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from itertools import takewhile
 from pathlib import Path
@@ -41,33 +41,27 @@ class EngineUnavailableError(FedbusError):
     code = "engine_unavailable"
 
 
-class EngineMaker(Protocol):
-    """Describes an engine and opens models with it."""
+class _Opener(Protocol):
+    def __call__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine: ...
 
-    @property
-    def label(self) -> str:
-        """The name under which a client reports the engine, at most 64 characters."""
 
-    @property
-    def opens(self) -> str:
-        """The manifest's name for the set of files that this engine opens. Several engines may use the same set."""
+@dataclass(frozen=True)
+class EngineMaker:
+    """Describes an engine and opens models with it.
 
-    @property
-    def preference(self) -> int:
-        """A rank. By default, the engine with the highest rank is chosen from those that can be used."""
+    Attributes:
+        label: the name under which a client reports the engine, at most 64 characters.
+        opens: the manifest's name for the set of files that this engine opens. Several engines may use the same set.
+        preference: a rank. By default, the engine with the highest rank is chosen from those that can be used.
+        open: opens a model from the paths of its files, by their key in the manifest. Raises FedbusError if it cannot.
+        rejection_reason: returns why the engine cannot run on this machine, or None if it can.
+    """
 
-    def rejection_reason(self) -> str | None:
-        """Return why the engine cannot run on this machine, or None if it can."""
-
-    def open(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine:
-        """Open the model.
-
-        Args:
-            files: the paths of the model's files, by their key in the manifest.
-
-        Raises:
-            FedbusError: the engine cannot open the files.
-        """
+    label: str
+    opens: str
+    preference: int
+    open: _Opener
+    rejection_reason: Callable[[], str | None] = lambda: None
 
 
 _ATTRIBUTES = ("label", "opens", "preference", "rejection_reason", "open")

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import inspect
 import shlex
 import sys
 from collections.abc import Callable
 from dataclasses import replace
-from enum import StrEnum
+from inspect import Parameter
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any, get_args, get_type_hints
 
 import typer
 from rich.table import Table
@@ -21,11 +22,12 @@ from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ArtifactManifest, BuildInfo, load_manifest
 from fedbus.artifacts.model_input import assumed_pixels, form_of, quantity_of
-from fedbus.artifacts.model_specs import ModelFacts, QuantitySpec, VectorSpec
-from fedbus.artifacts.options import parse_mode
+from fedbus.artifacts.model_specs import ModelFacts, quantity_in
+from fedbus.artifacts.options import BuildOptions, Option, parse_mode
+from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested, missing_package
 from fedbus.data.class_names import as_given, read_class_names
-from fedbus.data.dataset import ExampleFormat, load_dataset
+from fedbus.data.dataset import load_dataset
 
 if TYPE_CHECKING:
     from fedbus.artifacts.building.build import Buildable
@@ -51,28 +53,30 @@ WINDOW = 64
 """Default context length of a language model in tokens."""
 
 
-class OptimizerKind(StrEnum):
-    """Optimizer of a training step."""
-
-    SGD = "sgd"
-    MOMENTUM = "momentum"
-    ADAMW = "adamw"
-
-
-class BackboneDtype(StrEnum):
-    """Data type in which the frozen layers are stored."""
-
-    FLOAT32 = "float32"
-    FLOAT16 = "float16"
-    INT8 = "int8"
-
-
 @app.callback()
 def _artifacts() -> None:
     """Build and inspect training artifacts, the form of a model that clients train."""
 
 
+def _with_build_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Give a command an option for each setting in `BuildOptions` that declares one. It gets them as `**settings`."""
+    *parameters, _ = inspect.signature(command, eval_str=True).parameters.values()
+    for name, hint in get_type_hints(BuildOptions, include_extras=True).items():
+        match get_args(hint):
+            case (values, Option() as option):
+                declared = typer.Option(
+                    option.flag or f"--{name.replace('_', '-')}", help=option.help, min=option.least
+                )
+                default = None if option.suggested else getattr(BuildOptions, name)
+                annotation: Any = Annotated[values | None, declared]
+                parameters.append(Parameter(name, Parameter.KEYWORD_ONLY, default=default, annotation=annotation))
+    command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
+    command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
+    return command
+
+
 @app.command(cls=AliasCommand)
+@_with_build_options
 def build(
     directory: Annotated[Path, typer.Option("--out", "-o", help="Folder for the artifacts.")],
     model: Annotated[
@@ -113,46 +117,7 @@ def build(
             f"{WINDOW}, or the length of the texts in --labels.",
         ),
     ] = None,
-    optimizer: Annotated[
-        OptimizerKind | None,
-        typer.Option(help="Optimizer of the training steps. Default: sgd, or what suits a suggested model."),
-    ] = None,
-    learning_rate: Annotated[
-        float | None,
-        typer.Option(
-            help="Default learning rate. A run can set another one. Default: 0.03, or what suits a suggested model."
-        ),
-    ] = None,
-    weight_decay: Annotated[
-        float,
-        typer.Option(
-            min=0, help="Decoupled weight decay. Each step multiplies parameters by 1 - learning rate * decay."
-        ),
-    ] = 0.0,
-    clip_norm: Annotated[
-        float | None, typer.Option(help="Clip the gradient to this L2 norm. Default: no clipping.")
-    ] = None,
-    proximal: Annotated[
-        float,
-        typer.Option(
-            min=0, help="Coefficient mu of FedProx, which keeps local models close to the round's model. 0: off."
-        ),
-    ] = 0.0,
-    label_smoothing: Annotated[
-        float, typer.Option(min=0, help="Label smoothing: fraction of the target probability spread over all classes.")
-    ] = 0.0,
-    backbone_dtype: Annotated[
-        BackboneDtype,
-        typer.Option(
-            "--backbone-dtype", help="Precision of the frozen layers. float16 halves the download, int8 quarters it."
-        ),
-    ] = BackboneDtype.FLOAT32,
-    licence: Annotated[
-        str | None, typer.Option(help="Licence of the base model. Default: that of its model card.")
-    ] = None,
-    seed: Annotated[
-        int, typer.Option(min=0, help="Random seed for the initial weights of LoRA and of a new head.")
-    ] = 0,
+    **settings: Any,
 ) -> None:
     """Build training artifacts from a model, and check them against PyTorch."""
     if model is None and data is None:
@@ -163,34 +128,19 @@ def build(
         raise typer.BadParameter("say which parameters to train, such as full or head", param_hint="'--train'")
     try:
         from fedbus.artifacts.building.build import build_artifacts
-        from fedbus.artifacts.options import BuildOptions
         from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
+    given = {name: value for name, value in settings.items() if value is not None}
     base: Buildable
     if model is not None:
-        source = labels or data
-        window = window or (None if source is None else _text_length(source))
+        options = BuildOptions(train or "full", **given)
         with stages() as stage:
-            base = _load_model(
-                model, train or "full", _labels_of(source), window=window, licence=licence, seed=seed, stage=stage
-            )
-        defaults = BuildOptions("full")
+            base = _load_model(model, labels or data, window, options, stage)
     else:
         assert data is not None
-        suggested = suggest_model(load_dataset(data, verify=False).manifest, seed=seed)
-        base, defaults = replace(suggested, licence=licence or suggested.licence), suggested.options
-    options = BuildOptions(
-        mode=train or defaults.mode,
-        optimizer=optimizer.value if optimizer else defaults.optimizer,
-        learning_rate=defaults.learning_rate if learning_rate is None else learning_rate,
-        weight_decay=weight_decay,
-        clip_norm=clip_norm,
-        proximal=proximal,
-        label_smoothing=label_smoothing,
-        seed=seed,
-        prefix=backbone_dtype.value,
-    )
+        base = suggested = suggest_model(load_dataset(data, verify=False).manifest, seed=given["seed"])
+        options = replace(suggested.options, mode=train or suggested.options.mode, **given)
     command = f"fedbus {shlex.join(sys.argv[1:])}"
     with stages() as stage:
         manifest = build_artifacts(base, options, directory, command=command, stage=stage)
@@ -200,29 +150,22 @@ def build(
             console.print(line, soft_wrap=True)
 
 
-class _Labels(NamedTuple):
-    """Class names for a model. With `quantity`, they are levels of a quantity."""
+def _load_model(model: str, labels: Path | None, window: int | None, options: BuildOptions, stage: Stage) -> Buildable:
+    """Load the model to build from. Only Hugging Face models need transformers, which takes seconds to import.
 
-    classes: tuple[str, ...] | None = None
-    quantity: QuantitySpec | None = None
-    examples: ExampleFormat | None = None
-
-
-def _load_model(
-    model: str,
-    train: str,
-    labels: _Labels,
-    *,
-    window: int | None,
-    licence: str | None,
-    seed: int,
-    stage: Callable[[str], None],
-) -> Buildable:
-    """Load the model to build from. Only Hugging Face models need transformers, which takes seconds to import."""
+    `labels` is a file with class names, or a dataset.
+    """
     from fedbus.artifacts.sources.model_file import is_function, load_function
 
+    classes, quantity, examples = None, None, None
+    if labels is not None and labels.is_dir():
+        dataset = load_dataset(labels, verify=False).manifest
+        classes, quantity, examples = dataset.classes, quantity_of(dataset), dataset.form
+        window = window or (dataset.tokens if dataset.vocabulary else None)
+    elif labels is not None:
+        classes = read_class_names(labels)
     if is_function(model):
-        return load_function(model, licence=licence, seed=seed, **labels._asdict())
+        return load_function(model, classes=classes, quantity=quantity, examples=examples, seed=options.seed)
     try:
         from fedbus.artifacts.sources.image_classifier import load_base
         from fedbus.artifacts.sources.language_model import is_language_model, load_language_model
@@ -231,37 +174,19 @@ def _load_model(
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
     model = model_folder(model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True))
-    if labels.quantity is None and is_text_classifier(model):
-        frozen = parse_mode(train).kind.startswith("head")
-        return load_text_classifier(
-            model, classes=labels.classes, tokens=window, frozen=frozen, licence=licence, seed=seed
-        )
+    if quantity is None and is_text_classifier(model):
+        frozen = parse_mode(options.mode).kind.startswith("head")
+        return load_text_classifier(model, classes=classes, tokens=window, frozen=frozen, seed=options.seed)
     if is_language_model(model):
-        if labels.classes:
+        if classes:
             errors.print(f"{model} predicts the next token and has no classes, so the class names have no effect")
-        return load_language_model(model, tokens=window or WINDOW, licence=licence)
-    if labels.quantity is not None:
+        return load_language_model(model, tokens=window or WINDOW)
+    if quantity is not None:
         raise ExportError(
             f"{model} is a classifier, and the labels are quantities",
             hint="pass a function that returns a fedbus.Model, or leave out --model for a suggested one",
         )
-    return load_base(model, licence=licence, classes=labels.classes, seed=seed, stage=stage)
-
-
-def _labels_of(source: Path | None) -> _Labels:
-    """Return the class names in a file, or the labels of a dataset."""
-    if source is None:
-        return _Labels()
-    if not source.is_dir():
-        return _Labels(read_class_names(source))
-    dataset = load_dataset(source, verify=False).manifest
-    return _Labels(dataset.classes, quantity_of(dataset), dataset.form)
-
-
-def _text_length(source: Path) -> int | None:
-    """Return the length of the texts to classify in a dataset, or None if there are none."""
-    manifest = load_dataset(source, verify=False).manifest if source.is_dir() else None
-    return manifest.tokens if manifest is not None and manifest.vocabulary else None
+    return load_base(model, classes=classes, seed=options.seed, stage=stage)
 
 
 @app.command()
@@ -335,7 +260,7 @@ def _batch_norms(manifest: ArtifactManifest) -> str:
 
 
 def _labels_row(model: ModelFacts) -> dict[str, str]:
-    if isinstance(model, VectorSpec) and model.quantity is not None:
+    if quantity_in(model):
         return {"estimates": f"a quantity, in the training data from {model.classes[0]} to {model.classes[-1]}"}
     more = ", …" if len(model.classes) > 5 else ""
     return {"classes": f"{len(model.classes)}: {', '.join(model.classes[:5])}{more}"}

@@ -35,7 +35,6 @@ from safetensors.torch import save_file
 from torch.export import ExportedProgram
 from torch.fx import GraphModule
 
-from fedbus.artifacts import graph_names as names
 from fedbus.artifacts.building.diagnosis import explain_export_errors
 from fedbus.artifacts.building.folder import path_of
 from fedbus.artifacts.building.outputs import Loss
@@ -47,23 +46,42 @@ from fedbus.artifacts.building.step.split import split_frozen_prefix
 from fedbus.artifacts.building.step.trace import (
     Layout,
     Traced,
-    cross_entropy,
     export_graph,
     frozen_tensors,
     trace_prediction,
     trace_prefix,
     trace_step,
 )
-from fedbus.artifacts.building.trainable_model import TrainableModel, plain_name
+from fedbus.artifacts.building.trainable_model import TrainableModel, exported_name
 from fedbus.artifacts.errors import ExportError, TrainModeError
-from fedbus.artifacts.manifest import MemoryEstimate, ReducedAs, StepSpec
-from fedbus.artifacts.options import STATE_ROWS, UpdateRule
+from fedbus.artifacts.graphs import IR_VERSION
+from fedbus.artifacts.manifest import MemoryEstimate, StepSpec
+from fedbus.artifacts.options import STATE_ROWS, BuildOptions
 
 _FLOAT_BYTES = 4
 _WITHOUT_MEMORY = (
     "view", "reshape", "expand", "unsqueeze", "flatten", "contiguous", "dropout", "permute", "transpose", "add",
 )  # fmt: skip
 """Operators that the memory estimate ignores: their results are views, or no gradient needs them."""
+OPSET = 20
+# The model's frozen tensors are stored in the ONNX file up to this size, and larger ones in the weights file.
+_INLINE_BYTES = 1024
+# Remove the chains of views that tracing leaves. Each view computes its shape from the batch size.
+_VIEWS = (no_op_expand_rule, no_op_transpose_rule, reshape_reshape_rule, transpose_transpose_rule)
+_CLEANING = (
+    RemoveUnusedNodesPass(),
+    CommonSubexpressionEliminationPass(),
+    RewritePass([materialize_reshape_shape_rule]),
+    RewritePass(_VIEWS),
+    IdentityEliminationPass(),
+    CommonSubexpressionEliminationPass(),
+    RemoveUnusedNodesPass(),
+    ClearMetadataAndDocStringPass(),
+)
+
+# At lower levels, these packages log every optional package that is not installed and every node that they remove.
+for _logger in ("torch.onnx", "onnx_ir", "onnxscript"):
+    logging.getLogger(_logger).setLevel(logging.ERROR)
 
 
 @dataclass(frozen=True)
@@ -104,26 +122,25 @@ def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tens
     """
     set_momentum(model)
     whole = export_graph(model, example)
-    wrapped = {_plain(name): (name, value) for name, value in model.named_parameters()}
+    wrapped = {exported_name(name): (name, value) for name, value in model.named_parameters()}
     shapes = {wrapped[name][0]: wrapped[name][1].shape for name in order}
-    halves = split_frozen_prefix(whole, shapes.keys())
+    prefix, trained = split_frozen_prefix(whole, shapes.keys()) or (None, whole)
     with torch.no_grad():
-        features = halves.prefix(example) if halves else example
+        features = prefix(example) if prefix else example
         outputs = model(example)
-    prefix, trained = (halves.prefix, halves.suffix) if halves else (None, whole)
     statistics = untrained_statistics(trained)
     if statistics:
         keep_variances_positive(trained, statistics)
         shapes |= {name: value.shape for name, value in statistics.items()}
     layout = Layout(shapes, tuple(statistics))
-    plain = {_plain(name): value for name, value in statistics.items()}
+    plain = {exported_name(name): value for name, value in statistics.items()}
     return Parts(model, whole, prefix, trained, layout, plain, example, features, outputs)
 
 
 def describe_norms(parts: Parts) -> dict[str, Any]:
     """Return the entries of the manifest's `base` for batch norms that have never seen an example.
 
-    Their statistics need batches of different images, so runs train on all examples by default. `untrained_norms` is
+    Their statistics need batches of different examples, so runs train on all examples by default. `untrained_norms` is
     the number of such layers in the frozen backbone. Their statistics do not change.
     """
     frozen = len(untrained_statistics(parts.prefix)) // 2 if parts.prefix else 0
@@ -131,29 +148,16 @@ def describe_norms(parts: Parts) -> dict[str, Any]:
 
 
 @explain_export_errors()
-def write_step(
-    folder: Path,
-    parts: Parts,
-    loss: Loss | None,
-    rule: UpdateRule,
-    reduced: ReducedAs | None = None,
-    *,
-    exact_masks: bool = False,
-) -> StepSpec:
+def write_step(folder: Path, parts: Parts, loss: Loss, options: BuildOptions) -> StepSpec:
     """Write the graphs of backbone, prediction and training step, and the frozen weights. Return their description.
 
-    Args:
-        folder: the target folder.
-        parts: the exported model.
-        loss: computes the loss from outputs and targets. None means the mean cross-entropy.
-        rule: the optimizer settings.
-        reduced: storage format of the backbone's weights, if not float32. The float32 backbone is written too.
-        exact_masks: see `trace_step`.
+    If the backbone is stored as float16 or int8, its float32 version is written too.
 
     Raises:
         ExportError: an operator of the model, its gradient or its loss cannot be exported.
-        TrainModeError: `reduced` is given, but the model has no frozen backbone.
+        TrainModeError: the backbone is to be stored in such a format, but the model has none.
     """
+    reduced = options.reduced
     if reduced and parts.prefix is None:
         raise TrainModeError(
             f"the model has no frozen layers to store as {reduced}, because even its first weights are trained",
@@ -161,7 +165,7 @@ def write_step(
         )
     unused = _unused(parts)
     # A reduced backbone contains its own weights. Clients should not have to download the float32 ones as well.
-    _write_frozen(
+    _write_weights(
         folder,
         "weights",
         _frozen_weights(parts, parts.trained) if reduced else _frozen_weights(parts, parts.whole) | unused,
@@ -169,63 +173,33 @@ def write_step(
     if parts.prefix is not None:
         role, weights = ("exact_prefix", "exact_weights") if reduced else ("prefix", "weights")
         if reduced:
-            _write_frozen(folder, weights, _frozen_weights(parts, parts.prefix) | unused)
-        traced = trace_prefix(parts.prefix, parts.example)
-        _write(folder, role, traced, [names.INPUTS], [names.FEATURES], weights)
+            _write_weights(folder, weights, _frozen_weights(parts, parts.prefix) | unused)
+        _write_onnx(folder, role, trace_prefix(parts.prefix, parts.example), weights)
         if reduced:
             write_quantized(path_of(folder, role), path_of(folder, "prefix"), reduced)
     features, targets = parts.features, torch.ones_like(parts.outputs)
-    predicted = trace_prediction(parts.trained, parts.layout, features)
-    _write(folder, "predict", predicted, [names.FEATURES, names.PARAMETERS], [names.OUTPUTS])
-    step = trace_step(
-        parts.trained, parts.layout, loss or cross_entropy, rule, features, targets, exact_masks=exact_masks
-    )
-    _write(folder, "step", step, *_step_names(rule))
+    _write_onnx(folder, "predict", trace_prediction(parts.trained, parts.layout, features))
+    _write_onnx(folder, "step", trace_step(parts.trained, parts.layout, loss, options, features, targets))
     return StepSpec(
         features=tuple(features.shape[1:]),
         outputs=tuple(parts.outputs.shape[1:]),
-        state=STATE_ROWS[rule.optimizer],
-        anchored=rule.proximal > 0,
+        state=STATE_ROWS[options.optimizer],
+        anchored=options.proximal > 0,
     )
 
 
 def _frozen_weights(parts: Parts, graph: GraphModule) -> dict[str, torch.Tensor]:
-    return {_plain(name): value for name, value in frozen_tensors(graph, parts.layout).items()}
+    return {exported_name(name): value for name, value in frozen_tensors(graph, parts.layout).items()}
 
 
 def _unused(parts: Parts) -> dict[str, torch.Tensor]:
     """Return weights that no prediction uses, such as a mask token. An export of the full model needs them."""
-    used = _frozen_weights(parts, parts.whole).keys() | {_plain(name) for name in parts.layout.shapes}
-    unused = {name for name in parts.model.state_dict() if ".original_module." not in name and _plain(name) not in used}
+    used = _frozen_weights(parts, parts.whole).keys() | {exported_name(name) for name in parts.layout.shapes}
+    unused = {
+        name for name in parts.model.state_dict() if ".original_module." not in name and exported_name(name) not in used
+    }
     tensors = (*parts.model.named_parameters(), *parts.model.named_buffers())
-    return {_plain(name): value.detach() for name, value in tensors if name in unused}
-
-
-def _write_frozen(folder: Path, role: str, frozen: Mapping[str, torch.Tensor]) -> None:
-    if frozen:
-        write_weights(path_of(folder, role), frozen)
-
-
-def _write(
-    folder: Path, role: str, traced: Traced, inputs: Sequence[str], outputs: Sequence[str], weights: str = "weights"
-) -> None:
-    plain = Traced(traced.program, {constant: _plain(name) for constant, name in traced.constants.items()})
-    write_onnx(path_of(folder, role), plain, inputs, outputs, path_of(folder, weights))
-
-
-def _plain(name: str) -> str:
-    """Return a parameter's name without the parts that `TrainableModel` and peft add."""
-    return plain_name(name.removeprefix("wrapped."))
-
-
-def _step_names(rule: UpdateRule) -> tuple[list[str], list[str]]:
-    """Return the names of the training step's inputs and outputs, in order."""
-    inputs = [names.FEATURES, names.TARGETS, names.PARAMETERS, names.RATE]
-    results = [names.LOSS, names.OUTPUTS, names.NEW_PARAMETERS]
-    if STATE_ROWS[rule.optimizer]:
-        inputs += [names.STATE, names.STEP]
-        results.append(names.NEW_STATE)
-    return [*inputs, *([names.ANCHOR] if rule.proximal else [])], results
+    return {exported_name(name): value.detach() for name, value in tensors if name in unused}
 
 
 def estimate_memory(parts: Parts) -> MemoryEstimate:
@@ -266,61 +240,40 @@ def _values_per_example(result: object) -> int:
     return result.shape[1:].numel()
 
 
-# At lower levels, these packages log every optional package that is not installed and every node that they remove.
-for _logger in ("torch.onnx", "onnx_ir", "onnxscript"):
-    logging.getLogger(_logger).setLevel(logging.ERROR)
-OPSET = 20
-# Every onnxruntime since 1.19 reads this ONNX IR version.
-IR_VERSION = 10
-# The model's frozen tensors are stored in the ONNX file up to this size, and larger ones in the weights file.
-_INLINE_BYTES = 1024
-# Remove the chains of views that tracing leaves. Each view computes its shape from the batch size.
-_VIEWS = (no_op_expand_rule, no_op_transpose_rule, reshape_reshape_rule, transpose_transpose_rule)
-_CLEANING = (
-    RemoveUnusedNodesPass(),
-    CommonSubexpressionEliminationPass(),
-    RewritePass([materialize_reshape_shape_rule]),
-    RewritePass(_VIEWS),
-    IdentityEliminationPass(),
-    CommonSubexpressionEliminationPass(),
-    RemoveUnusedNodesPass(),
-    ClearMetadataAndDocStringPass(),
-)
+def _write_weights(folder: Path, role: str, tensors: Mapping[str, torch.Tensor]) -> None:
+    """Write the models' shared constants, if there are any, as a safetensors file with their names in the model."""
+    if tensors:
+        save_file({name: value.contiguous().clone() for name, value in tensors.items()}, path_of(folder, role))
+        # safetensors creates files that only their owner can read.
+        path_of(folder, role).chmod(0o644)
 
 
-def write_weights(path: Path, tensors: Mapping[str, torch.Tensor]) -> None:
-    """Write the models' shared constants as a safetensors file, with their names in the torch model."""
-    save_file({name: value.contiguous().clone() for name, value in tensors.items()}, path)
-    # safetensors creates files that only their owner can read.
-    path.chmod(0o644)
-
-
-def write_onnx(path: Path, traced: Traced, inputs: Sequence[str], outputs: Sequence[str], weights: Path) -> None:
-    """Write a program as an ONNX model. Its larger constants refer to the file `weights` in the same folder.
+def _write_onnx(folder: Path, role: str, traced: Traced, weights: str = "weights") -> None:
+    """Write a program as an ONNX model. Its larger constants refer to the file with the role `weights`.
 
     Raises ExportError when the model needs operators that are not standard ONNX. torch raises its own errors when it
     cannot convert the program.
     """
-    model = _exported(traced, inputs, outputs)
+    model = _exported(traced)
     # Do not fold transposed weights, because the result would be stored a second time. onnxruntime transposes them when
     # it opens a session.
     fold_constants(model, should_fold=lambda node: False if node.op_type == "Transpose" else None)
     ir.passes.Sequential(*_CLEANING)(model)
     if foreign := sorted({f"{node.domain}::{node.op_type}" for node in model.graph if node.domain}):
         raise ExportError(f"the model needs operators that are not standard ONNX: {', '.join(foreign)}")
-    _refer_to_weights(model.graph.initializers, traced.constants, weights)
+    _refer_to_weights(model.graph.initializers, traced.constants, path_of(folder, weights))
     model.ir_version = IR_VERSION
     model.producer_name, model.producer_version = "fedbus", None
-    ir.save(model, path)
+    ir.save(model, path_of(folder, role))
 
 
 def _refer_to_weights(initializers: Any, names: Mapping[str, str], weights: Path) -> None:
     """Rename constants as in the torch model, and replace the larger ones by references to the weights file."""
     spans = _tensor_spans(weights) if names else {}
     for name, value in list(initializers.items()):
-        model_name, constant = names.get(name), value.const_value
-        if model_name is None:
+        if name not in names:
             continue
+        model_name, constant = exported_name(names[name]), value.const_value
         del initializers[name]
         value.name = model_name
         if constant.nbytes > _INLINE_BYTES:
@@ -331,7 +284,7 @@ def _refer_to_weights(initializers: Any, names: Mapping[str, str], weights: Path
         initializers[model_name] = value
 
 
-def _exported(traced: Traced, inputs: Sequence[str], outputs: Sequence[str]) -> ir.Model:
+def _exported(traced: Traced) -> ir.Model:
     """Convert a program to ONNX operators.
 
     A traced step is decomposed already, and decomposing it again would take half of the build's time. So the program is
@@ -341,14 +294,14 @@ def _exported(traced: Traced, inputs: Sequence[str], outputs: Sequence[str]) -> 
         decomposed: Any = copy(traced.program)
         decomposed.run_decompositions = lambda *_: decomposed
         with suppress(torch.onnx.errors.OnnxExporterError):
-            return _to_onnx(decomposed, inputs, outputs)
-    return _to_onnx(traced.program, inputs, outputs)
+            return _to_onnx(decomposed, traced)
+    return _to_onnx(traced.program, traced)
 
 
-def _to_onnx(program: ExportedProgram, inputs: Sequence[str], outputs: Sequence[str]) -> ir.Model:
+def _to_onnx(program: ExportedProgram, traced: Traced) -> ir.Model:
     exported: Any = torch.onnx.export(
         program, dynamo=True, opset_version=OPSET, optimize=False, verbose=False,
-        input_names=inputs, output_names=outputs, custom_translation_table={LOOP: write_scan},
+        input_names=traced.inputs, output_names=traced.outputs, custom_translation_table={LOOP: write_scan},
     )  # fmt: skip
     model: ir.Model = exported.model
     return model

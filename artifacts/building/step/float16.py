@@ -11,6 +11,7 @@ from onnx.helper import make_attribute, make_tensor, make_tensor_value_info
 
 from fedbus.artifacts import graph_names as names
 from fedbus.artifacts.building.step.trace import GRADIENT_SCALE
+from fedbus.artifacts.graphs import attributes_of, needed_nodes, replace_all
 
 _FLOAT32_OPERATORS = ("LayerNormalization", "ScatterND")
 """Operators that stay in float32. LayerNormalization saves float32 statistics for its gradient. ScatterND does not
@@ -46,9 +47,7 @@ def write_float16(exact: Path, path: Path) -> None:
     )
     _read_ids_directly(converted.graph)
     external_names = {tensor.name for tensor in external}
-    inputs = [value for value in converted.graph.input if value.name not in external_names]
-    del converted.graph.input[:]
-    converted.graph.input.extend(inputs)
+    replace_all(converted.graph.input, (value for value in converted.graph.input if value.name not in external_names))
     converted.graph.initializer.extend(external)
     onnx.save(converted, path)
 
@@ -59,21 +58,23 @@ def _read_ids_directly(graph: GraphProto) -> None:
     Otherwise token ids above 2,048 would be rounded.
     """
     casts = [node for node in graph.node if node.op_type == "Cast"]
-    sources = {node.output[0]: node.input[0] for node in casts if _cast_type(node) not in _INTEGERS}
+    sources = {node.output[0]: node.input[0] for node in casts if attributes_of(node)["to"] not in _INTEGERS}
     for node in casts:
-        while _cast_type(node) in _INTEGERS and node.input[0] in sources:
+        while attributes_of(node)["to"] in _INTEGERS and node.input[0] in sources:
             node.input[0] = sources[node.input[0]]
 
 
 def _float32_nodes(graph: GraphProto) -> list[NodeProto]:
     """Return the nodes that must compute in float32."""
-    loss = {node.name for node in _before(graph, names.LOSS)} & {node.name for node in _after(graph, names.OUTPUTS)}
+    loss = {node.name for node in needed_nodes(graph.node, [names.LOSS])} & {
+        node.name for node in _after(graph, names.OUTPUTS)
+    }
     scaled = _scaled_gradient(graph)
     update = {node.name for value in scaled for node in _after(graph, value)}
     if scaled:
         # The update of running statistics depends on the features, but not on the gradient.
-        in_gradient = {node.name for value in scaled for node in _before(graph, value)}
-        updating = {node.name for node in _before(graph, names.NEW_PARAMETERS)} - in_gradient
+        in_gradient = {node.name for value in scaled for node in needed_nodes(graph.node, [value])}
+        updating = {node.name for node in needed_nodes(graph.node, [names.NEW_PARAMETERS])} - in_gradient
         update |= updating & {node.name for node in _after(graph, names.FEATURES)}
     constants = {tensor.name: tensor for tensor in graph.initializer}
     return [
@@ -81,7 +82,7 @@ def _float32_nodes(graph: GraphProto) -> list[NodeProto]:
         for node in graph.node
         if node.name in loss | update
         or node.op_type in _FLOAT32_OPERATORS
-        or (node.op_type == "Cast" and _cast_type(node) in _INTEGERS)
+        or (node.op_type == "Cast" and attributes_of(node)["to"] in _INTEGERS)
         or _adds_at_indices(node)
         or _is_over_batch(node, constants)
     ]
@@ -108,7 +109,11 @@ def _scaled_gradient(graph: GraphProto) -> list[str]:
         and not tensor.dims
         and numpy_helper.to_array(tensor) == 1 / GRADIENT_SCALE
     }
-    scaled = [node for node in _before(graph, names.NEW_PARAMETERS) if node.op_type == "Mul" and scales & {*node.input}]
+    scaled = [
+        node
+        for node in needed_nodes(graph.node, [names.NEW_PARAMETERS])
+        if node.op_type == "Mul" and scales & {*node.input}
+    ]
     return [name for node in scaled[-1:] for name in node.input if name not in scales]
 
 
@@ -120,17 +125,3 @@ def _after(graph: GraphProto, value: str) -> list[NodeProto]:
             dependent |= {*node.output}
             nodes.append(node)
     return nodes
-
-
-def _before(graph: GraphProto, value: str) -> list[NodeProto]:
-    """Return the nodes that a value depends on, in order."""
-    needed, nodes = {value}, []
-    for node in reversed(graph.node):
-        if needed & {*node.output}:
-            needed |= {*node.input}
-            nodes.append(node)
-    return nodes[::-1]
-
-
-def _cast_type(node: NodeProto) -> int:
-    return int(next(attribute.i for attribute in node.attribute if attribute.name == "to"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 import numpy as np
 import torch
@@ -13,11 +13,12 @@ from numpy.typing import NDArray
 
 from fedbus.artifacts.building.diagnosis import find_origin
 from fedbus.artifacts.building.outputs import Loss
-from fedbus.artifacts.building.step.trace import Layout, UpdateInputs, apply_update, cross_entropy
+from fedbus.artifacts.building.step.trace import Layout, UpdateInputs, apply_update
 from fedbus.artifacts.building.trainable_model import TrainableModel, plain_name
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import ReducedAs, ReducedPrefix
-from fedbus.artifacts.options import STATE_ROWS, UpdateRule
+from fedbus.artifacts.options import STATE_ROWS, BuildOptions
 
 # Largest accepted relative difference for steps in float32. Summing float32 values in another order changes results by
 # about 1e-6. A wrong graph or a swapped tensor changes them by far more.
@@ -36,6 +37,10 @@ _ROUNDING_FACTOR = 4.0
 """Largest accepted difference in the parameters, as a multiple of the one that rounding errors cause in torch."""
 _MOST_ROUNDING = 0.05
 """Largest accepted relative difference in the parameters, however sensitive the model is."""
+# AdamW divides a gradient by its own magnitude. If a gradient is only rounding error, as for the bias of an attention
+# layer's keys, so is the update. With AdamW, parameters whose gradient is below this fraction of the whole gradient's
+# root mean square are not compared.
+_NOISE = 1e-3
 
 
 class MaskedGradientError(SelfCheckError):
@@ -68,238 +73,6 @@ class StepAgreement(NamedTuple):
     update: float
 
 
-class Predictor(Protocol):
-    """An engine with the methods that predictions need."""
-
-    def features(self, inputs: NDArray[np.float32], /) -> NDArray[np.float32]:
-        """Return the activations of the frozen backbone, or the inputs themselves for a model without one."""
-
-    def predict(self, features: NDArray[np.float32], /) -> NDArray[np.float32]:
-        """Return the outputs for results of `features`."""
-
-
-class CheckedTrainer(Predictor, Protocol):
-    """An engine with the methods that the parity check needs."""
-
-    def begin(self, base: NDArray[np.float32], learning_rate: float | None, /) -> None:
-        """Start a task with these parameters and this learning rate."""
-
-    def train_step(self, features: NDArray[np.float32], labels: NDArray[np.int64], /) -> float:
-        """Take a step and return the loss before it."""
-
-    def parameters(self) -> NDArray[np.float32]:
-        """Return the trained parameters."""
-
-
-class TorchSteps:
-    """Outputs of torch, and three training steps that it took, to compare several engines with them.
-
-    The steps start from random parameters near those of the model, which is not changed.
-
-    Attributes:
-        initial: the model's own parameters, with which every run begins, float32 [n].
-        start: the parameters before the first step, float32 [n].
-        outputs: the outputs for `inputs` with these parameters.
-        labels: the class indices of each step's examples. These are the first of `inputs`.
-        losses: the loss before each step.
-        reference: has the parameters after the steps.
-    """
-
-    def __init__(
-        self,
-        model: TrainableModel,
-        order: Sequence[str],
-        loss: Loss | None,
-        rule: UpdateRule,
-        *,
-        smoothing: float,
-        rate: float,
-        seed: int,
-        inputs: NDArray[np.float32],
-    ) -> None:
-        """Take the steps.
-
-        `order` lists the trained parameters in the order of the flat parameter buffer. Without a `loss`, cross-entropy
-        is used. `inputs` needs at least as many examples as the largest batch. Raises SelfCheckError when a result is
-        not finite.
-        """
-        self._generator = np.random.default_rng(seed)
-        named = plain_tensors(model)
-        self.initial = torch.cat([named[name].detach().reshape(-1) for name in order])
-        # LoRA's B is initially zero, which makes the gradient of A zero. So start from perturbed parameters.
-        noise = self._generator.standard_normal(len(self.initial), dtype=np.float32)
-        self.start = self.initial + 0.02 * torch.from_numpy(noise)
-        self.rate = rate
-        self._new_reference = partial(Reference, model, order, loss or cross_entropy, rule, rate=rate)
-        self.reference = self._new_reference(self.start)
-        self.outputs = self.reference.outputs(torch.from_numpy(inputs)).numpy()
-        classes = self.outputs.shape[-1]
-        self.labels, self.losses = [], []
-        self._steps: list[tuple[torch.Tensor, torch.Tensor]] = []
-        for batch in _BATCHES:
-            labels = self._generator.integers(0, classes, (batch, *self.outputs.shape[1:-1]))
-            onehot = torch.nn.functional.one_hot(torch.from_numpy(labels), classes).float()
-            step = torch.from_numpy(inputs[:batch]), (1 - smoothing) * onehot + smoothing / classes
-            self.labels.append(labels)
-            self.losses.append(self.reference.step(*step))
-            self._steps.append(step)
-
-    def take_first_step(self, inputs: NDArray[np.float32] | None = None) -> None:
-        """Take a step from `initial`, with the first batch or with these inputs and its targets.
-
-        Raises SelfCheckError with the cause when a result is not finite.
-        """
-        examples, targets = self._steps[0]
-        examples = examples if inputs is None else torch.from_numpy(inputs)
-        self._new_reference(self.initial).step(examples, targets[: len(examples)])
-
-    def update_error(self, parameters: NDArray[np.float32]) -> float:
-        """Return the difference between parameters after the same steps and torch's, relative to their change."""
-        return _update_error(self.reference, self.start, parameters)
-
-    @cached_property
-    def rounding_error(self) -> float:
-        """The `update_error` of torch's own steps after a change of the inputs as small as a rounding error."""
-        repeated = self._new_reference(self.start)
-        for examples, targets in self._steps:
-            noise = torch.from_numpy(self._generator.standard_normal(examples.shape, dtype=np.float32))
-            repeated.step(examples * (1 + _ROUNDING * noise), targets)
-        return self.update_error(repeated.parameters.numpy())
-
-
-def check_parity(
-    trainer: CheckedTrainer, expected: TorchSteps, features: NDArray[np.float32], *, tolerance: float = TOLERANCE
-) -> StepAgreement:
-    """Compare an engine's outputs and three training steps with torch. Return the largest differences.
-
-    `features` are the activations of the engine's frozen backbone for the inputs of `expected`. Raises SelfCheckError
-    when a difference exceeds `tolerance`, or when a result is not finite.
-    """
-    trainer.begin(expected.start.numpy(), expected.rate)
-    difference = np.abs(trainer.predict(features) - expected.outputs).max()
-    outputs = _relative(difference, np.abs(expected.outputs).max())
-    loss_errors = []
-    for labels, loss in zip(expected.labels, expected.losses, strict=True):
-        found = trainer.train_step(features[: len(labels)], labels)
-        loss_errors.append(_relative(abs(found - loss), abs(loss)))
-    update = expected.update_error(trainer.parameters())
-    agreement = StepAgreement(outputs, largest(loss_errors), update)
-    if not np.isfinite(agreement).all():
-        raise MaskedGradientError.explained()
-    close = largest((outputs, agreement.loss)) <= tolerance < update <= _MOST_ROUNDING
-    # The gradients of ReLU6 or max pooling jump, so a rounding error can change them by much more.
-    if close and update <= _ROUNDING_FACTOR * expected.rounding_error:
-        return agreement
-    if not largest(agreement) <= tolerance:
-        raise SelfCheckError(
-            f"the training step differs from torch: outputs by {outputs:.2g}, loss by {agreement.loss:.2g}, "
-            f"parameters after three steps by {update:.2g}",
-            hint="check whether the model's results are random (random numbers, or dropout that ignores self.training) "
-            "or depend on the batch size; if not, report a bug with its code",
-        )
-    return agreement
-
-
-def _update_error(reference: Reference, start: torch.Tensor, parameters: NDArray[np.float32]) -> float:
-    """Return the difference between parameters after the same steps and those of `reference`, relative to the change.
-
-    All steps began with the parameters `start`.
-    """
-    comparable, learned = reference.comparable.numpy(), reference.layout.learned
-    expected = np.where(comparable, (reference.parameters - start).numpy(), 0)
-    error = np.where(comparable, parameters - start.numpy(), 0) - expected
-    # Running statistics of batch norms change more than weights, so compare them separately.
-    return largest(
-        _relative(float(np.linalg.norm(error[part])), float(np.linalg.norm(expected[part])))
-        for part in (slice(learned), slice(learned, None))
-    )
-
-
-def largest(values: Iterable[float]) -> float:
-    """Return the largest value, or NaN if one of them is NaN. Python's `max` would ignore a NaN."""
-    return float(np.max(list(values)))
-
-
-def _relative(difference: float, magnitude: float) -> float:
-    return float(difference / max(float(magnitude), 1e-9))
-
-
-def compare_reduced(
-    exact: Predictor, reduced: Predictor, stored: ReducedAs, inputs: NDArray[np.float32]
-) -> ReducedPrefix:
-    """Compare an engine whose backbone is `stored` as float16 or int8 with one that has the float32 backbone.
-
-    Both must have begun a task with the same parameters. Raises SelfCheckError when the activations differ by more than
-    REDUCED_TOLERANCE.
-    """
-    expected, features = exact.features(inputs), reduced.features(inputs)
-    error = float(np.linalg.norm(features - expected) / max(float(np.linalg.norm(expected)), 1e-9))
-    if not error <= REDUCED_TOLERANCE:
-        raise SelfCheckError(
-            f"the activations of the frozen layers as {stored} differ from float32 by {error:.2g} of their norm",
-            hint="some weights are too large for this format, or their magnitudes vary too much: "
-            "leave out --backbone-dtype",
-        )
-    same = exact.predict(expected).argmax(-1) == reduced.predict(features).argmax(-1)
-    return ReducedPrefix(stored=stored, features_error=error, same_predictions=float(same.mean()))
-
-
-def check_first_step(trainer: CheckedTrainer, expected: TorchSteps, features: NDArray[np.float32]) -> None:
-    """Raise SelfCheckError with the cause unless a step from the model's own parameters is finite.
-
-    `check_parity` begins with other parameters than a run. `features` are the activations of the engine's frozen
-    backbone for the inputs of `expected`.
-    """
-    if _first_step_is_finite(trainer, expected, features[: len(expected.labels[0])]):
-        return
-    try:
-        expected.take_first_step()
-    except SelfCheckError as error:
-        raise SelfCheckError(
-            f"with the model's initial weights, {error.message}",
-            hint=f"begin with other weights, such as random ones instead of zeros, or {error.hint}",
-        ) from None
-    raise MaskedGradientError.explained()
-
-
-def find_weak_spots(trainer: CheckedTrainer, expected: TorchSteps, inputs: NDArray[np.float32]) -> list[str]:
-    """Return a warning for each unusual batch with which the first step is not finite.
-
-    The build continues, because the users' data may never contain such a batch.
-    """
-    batches = {
-        "an example whose values are all 0": np.concatenate([inputs[:1], np.zeros_like(inputs[:1])]),
-        "a batch of one example": inputs[:1],
-    }
-    return [
-        f"training fails with {name}: {_cause(expected, batch)}"
-        for name, batch in batches.items()
-        if not _first_step_is_finite(trainer, expected, trainer.features(batch))
-    ]
-
-
-def _first_step_is_finite(trainer: CheckedTrainer, expected: TorchSteps, features: NDArray[np.float32]) -> bool:
-    trainer.begin(expected.initial.numpy(), expected.rate)
-    loss = trainer.train_step(features, expected.labels[0][: len(features)])
-    return bool(np.isfinite(loss) and np.isfinite(trainer.parameters()).all())
-
-
-def _cause(expected: TorchSteps, inputs: NDArray[np.float32]) -> str:
-    # The user's module may raise any exception for such a batch.
-    with suppress(Exception):
-        try:
-            expected.take_first_step(inputs)
-        except SelfCheckError as error:
-            return error.message
-    return "the loss or its gradient is not finite"
-
-
-# AdamW divides a gradient by its own magnitude. If a gradient is only rounding error, as for the bias of an attention
-# layer's keys, so is the update. With AdamW, parameters whose gradient is below this fraction of the whole gradient's
-# root mean square are not compared.
-_NOISE = 1e-3
-
-
 class Reference:
     """The model, and the trained parameters after some steps.
 
@@ -310,27 +83,21 @@ class Reference:
     """
 
     def __init__(
-        self,
-        model: TrainableModel,
-        order: Sequence[str],
-        loss: Loss,
-        rule: UpdateRule,
-        start: torch.Tensor,
-        rate: float,
+        self, model: TrainableModel, order: Sequence[str], loss: Loss, options: BuildOptions, start: torch.Tensor
     ) -> None:
-        named = plain_tensors(model)
+        named = _plain_tensors(model)
         parameters = {name for name, _ in model.plain_parameters()}
         statistics = tuple(name for name in order if name not in parameters)
         self.layout = Layout({name: named[name].shape for name in order}, statistics)
         self.parameters = start.clone()
         self.comparable = torch.ones(len(start), dtype=torch.bool)
-        self._model, self._loss, self._rule, self._start = model, loss, rule, start.clone()
+        self._model, self._loss, self._options, self._start = model, loss, options, start.clone()
         self._raw = _full_names(model)
         count = self.layout.learned
-        rows = STATE_ROWS[rule.optimizer]
+        rows = STATE_ROWS[options.optimizer]
         self._state = torch.zeros(rows, count) if rows else None
-        self._anchor = start[:count].clone() if rule.proximal else None
-        self._rate, self._steps = torch.tensor(rate), 0
+        self._anchor = start[:count].clone() if options.proximal else None
+        self._rate, self._steps = torch.tensor(options.learning_rate), 0
 
     def outputs(self, inputs: torch.Tensor) -> torch.Tensor:
         """Return the model's outputs with the current parameters. Raises SelfCheckError unless they are finite."""
@@ -355,12 +122,12 @@ class Reference:
         loss, *gradients = self._results(tensors, inputs, targets)
         gradient = torch.cat([part.reshape(-1) for part in gradients])
         count = self.layout.learned
-        if self._rule.optimizer == "adamw":
+        if self._options.optimizer == "adamw":
             self.comparable[:count] &= gradient.abs() > _NOISE * gradient.square().mean().sqrt()
         self._steps += 1
         step = torch.tensor(float(self._steps))
         update_inputs = UpdateInputs(self.parameters[:count], self._rate, self._state, step, self._anchor)
-        updated, self._state = apply_update(update_inputs, gradient, self._rule)
+        updated, self._state = apply_update(update_inputs, gradient, self._options)
         statistics = [tensors[name].detach().reshape(-1) for name in self.layout.statistics]
         self.parameters = torch.cat([updated, *statistics])
         if not (loss.isfinite() and self.parameters.isfinite().all()):
@@ -405,14 +172,204 @@ class Reference:
         return outputs
 
 
-def plain_tensors(model: TrainableModel) -> dict[str, torch.Tensor]:
+class TorchSteps:
+    """Outputs of torch, and three training steps that it took, to compare several engines with them.
+
+    The steps start from random parameters near those of the model, which is not changed.
+
+    Attributes:
+        initial: the model's own parameters, with which every run begins, float32 [n].
+        start: the parameters before the first step, float32 [n].
+        outputs: the outputs for `inputs` with these parameters.
+        labels: the class indices of each step's examples. These are the first of `inputs`.
+        losses: the loss before each step.
+        reference: has the parameters after the steps.
+    """
+
+    def __init__(
+        self,
+        model: TrainableModel,
+        order: Sequence[str],
+        loss: Loss,
+        options: BuildOptions,
+        inputs: NDArray[np.float32],
+    ) -> None:
+        """Take the steps.
+
+        `order` lists the trained parameters in the order of the flat parameter buffer. `inputs` needs at least as many
+        examples as the largest batch. Raises SelfCheckError when a result is not finite.
+        """
+        self._generator = np.random.default_rng(options.seed)
+        named = _plain_tensors(model)
+        self.initial = torch.cat([named[name].detach().reshape(-1) for name in order])
+        # LoRA's B is initially zero, which makes the gradient of A zero. So start from perturbed parameters.
+        noise = self._generator.standard_normal(len(self.initial), dtype=np.float32)
+        self.start = self.initial + 0.02 * torch.from_numpy(noise)
+        self.rate, smoothing = options.learning_rate, options.label_smoothing
+        self._new_reference = partial(Reference, model, order, loss, options)
+        self.reference = self._new_reference(self.start)
+        self.outputs = self.reference.outputs(torch.from_numpy(inputs)).numpy()
+        classes = self.outputs.shape[-1]
+        self.labels, self.losses = [], []
+        self._steps: list[tuple[torch.Tensor, torch.Tensor]] = []
+        for batch in _BATCHES:
+            labels = self._generator.integers(0, classes, (batch, *self.outputs.shape[1:-1]))
+            onehot = torch.nn.functional.one_hot(torch.from_numpy(labels), classes).float()
+            step = torch.from_numpy(inputs[:batch]), (1 - smoothing) * onehot + smoothing / classes
+            self.labels.append(labels)
+            self.losses.append(self.reference.step(*step))
+            self._steps.append(step)
+
+    def take_first_step(self, inputs: NDArray[np.float32] | None = None) -> None:
+        """Take a step from `initial`, with the first batch or with these inputs and its targets.
+
+        Raises SelfCheckError with the cause when a result is not finite.
+        """
+        examples, targets = self._steps[0]
+        examples = examples if inputs is None else torch.from_numpy(inputs)
+        self._new_reference(self.initial).step(examples, targets[: len(examples)])
+
+    def update_error(self, parameters: NDArray[np.float32]) -> float:
+        """Return the difference between parameters after the same steps and torch's, relative to their change."""
+        comparable, learned = self.reference.comparable.numpy(), self.reference.layout.learned
+        expected = np.where(comparable, (self.reference.parameters - self.start).numpy(), 0)
+        error = np.where(comparable, parameters - self.start.numpy(), 0) - expected
+        # Running statistics of batch norms change more than weights, so compare them separately.
+        return largest(
+            _relative(float(np.linalg.norm(error[part])), float(np.linalg.norm(expected[part])))
+            for part in (slice(learned), slice(learned, None))
+        )
+
+    @cached_property
+    def rounding_error(self) -> float:
+        """The `update_error` of torch's own steps after a change of the inputs as small as a rounding error."""
+        repeated = self._new_reference(self.start)
+        for examples, targets in self._steps:
+            noise = torch.from_numpy(self._generator.standard_normal(examples.shape, dtype=np.float32))
+            repeated.step(examples * (1 + _ROUNDING * noise), targets)
+        return self.update_error(repeated.parameters.numpy())
+
+
+def check_parity(
+    trainer: StepEngine, expected: TorchSteps, features: NDArray[np.float32], *, tolerance: float = TOLERANCE
+) -> StepAgreement:
+    """Compare an engine's outputs and three training steps with torch. Return the largest differences.
+
+    `features` are the activations of the engine's frozen backbone for the inputs of `expected`. Raises SelfCheckError
+    when a difference exceeds `tolerance`, or when a result is not finite.
+    """
+    trainer.begin(expected.start.numpy(), expected.rate)
+    difference = np.abs(trainer.predict(features) - expected.outputs).max()
+    outputs = _relative(difference, np.abs(expected.outputs).max())
+    loss_errors = []
+    for labels, loss in zip(expected.labels, expected.losses, strict=True):
+        found = trainer.train_step(features[: len(labels)], labels)
+        loss_errors.append(_relative(abs(found - loss), abs(loss)))
+    update = expected.update_error(trainer.parameters())
+    agreement = StepAgreement(outputs, largest(loss_errors), update)
+    if not np.isfinite(agreement).all():
+        raise MaskedGradientError.explained()
+    close = largest((outputs, agreement.loss)) <= tolerance < update <= _MOST_ROUNDING
+    # The gradients of ReLU6 or max pooling jump, so a rounding error can change them by much more.
+    if close and update <= _ROUNDING_FACTOR * expected.rounding_error:
+        return agreement
+    if not largest(agreement) <= tolerance:
+        raise SelfCheckError(
+            f"the training step differs from torch: outputs by {outputs:.2g}, loss by {agreement.loss:.2g}, "
+            f"parameters after three steps by {update:.2g}",
+            hint="check whether the model's results are random (random numbers, or dropout that ignores self.training) "
+            "or depend on the batch size; if not, report a bug with its code",
+        )
+    return agreement
+
+
+def largest(values: Iterable[float]) -> float:
+    """Return the largest value, or NaN if one of them is NaN. Python's `max` would ignore a NaN."""
+    return float(np.max(list(values)))
+
+
+def _relative(difference: float, magnitude: float) -> float:
+    return float(difference / max(float(magnitude), 1e-9))
+
+
+def compare_reduced(
+    exact: StepEngine, reduced: StepEngine, stored: ReducedAs, inputs: NDArray[np.float32]
+) -> ReducedPrefix:
+    """Compare an engine whose backbone is `stored` as float16 or int8 with one that has the float32 backbone.
+
+    Both must have begun a task with the same parameters. Raises SelfCheckError when the activations differ by more than
+    REDUCED_TOLERANCE.
+    """
+    expected, features = exact.features(inputs), reduced.features(inputs)
+    error = float(np.linalg.norm(features - expected) / max(float(np.linalg.norm(expected)), 1e-9))
+    if not error <= REDUCED_TOLERANCE:
+        raise SelfCheckError(
+            f"the activations of the frozen layers as {stored} differ from float32 by {error:.2g} of their norm",
+            hint="some weights are too large for this format, or their magnitudes vary too much: "
+            "leave out --backbone-dtype",
+        )
+    same = exact.predict(expected).argmax(-1) == reduced.predict(features).argmax(-1)
+    return ReducedPrefix(stored=stored, features_error=error, same_predictions=float(same.mean()))
+
+
+def check_first_step(trainer: StepEngine, expected: TorchSteps, features: NDArray[np.float32]) -> None:
+    """Raise SelfCheckError with the cause unless a step from the model's own parameters is finite.
+
+    `check_parity` begins with other parameters than a run. `features` are the activations of the engine's frozen
+    backbone for the inputs of `expected`.
+    """
+    if _first_step_is_finite(trainer, expected, features[: len(expected.labels[0])]):
+        return
+    try:
+        expected.take_first_step()
+    except SelfCheckError as error:
+        raise SelfCheckError(
+            f"with the model's initial weights, {error.message}",
+            hint=f"begin with other weights, such as random ones instead of zeros, or {error.hint}",
+        ) from None
+    raise MaskedGradientError.explained()
+
+
+def find_weak_spots(trainer: StepEngine, expected: TorchSteps, inputs: NDArray[np.float32]) -> list[str]:
+    """Return a warning for each unusual batch with which the first step is not finite.
+
+    The build continues, because the users' data may never contain such a batch.
+    """
+    batches = {
+        "an example whose values are all 0": np.concatenate([inputs[:1], np.zeros_like(inputs[:1])]),
+        "a batch of one example": inputs[:1],
+    }
+    return [
+        f"training fails with {name}: {_cause(expected, batch)}"
+        for name, batch in batches.items()
+        if not _first_step_is_finite(trainer, expected, trainer.features(batch))
+    ]
+
+
+def _first_step_is_finite(trainer: StepEngine, expected: TorchSteps, features: NDArray[np.float32]) -> bool:
+    trainer.begin(expected.initial.numpy(), expected.rate)
+    loss = trainer.train_step(features, expected.labels[0][: len(features)])
+    return bool(np.isfinite(loss) and np.isfinite(trainer.parameters()).all())
+
+
+def _cause(expected: TorchSteps, inputs: NDArray[np.float32]) -> str:
+    # The user's module may raise any exception for such a batch.
+    with suppress(Exception):
+        try:
+            expected.take_first_step(inputs)
+        except SelfCheckError as error:
+            return error.message
+    return "the loss or its gradient is not finite"
+
+
+def _plain_tensors(model: TrainableModel) -> dict[str, torch.Tensor]:
     """Return the model's parameters and buffers by their names without the parts that wrapper modules add."""
     buffers = {plain_name(name): value for name, value in model.wrapped.named_buffers()}
     return {**buffers, **dict(model.plain_parameters())}
 
 
 def _full_names(model: TrainableModel) -> dict[str, str]:
-    """Return the full name of each parameter and buffer in the model, by its name in `plain_tensors`."""
-    plain = {id(value): name for name, value in plain_tensors(model).items()}
+    """Return the full name of each parameter and buffer in the model, by its name in `_plain_tensors`."""
+    plain = {id(value): name for name, value in _plain_tensors(model).items()}
     tensors = (*model.named_parameters(), *model.named_buffers())
     return {plain[id(value)]: raw for raw, value in tensors if id(value) in plain}

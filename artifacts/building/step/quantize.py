@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from onnx import TensorProto, numpy_helper
 from onnx.helper import make_node
 
+from fedbus.artifacts.graphs import attributes_of, replace_all
 from fedbus.artifacts.manifest import ReducedAs
 
 _Arrays = dict[str, NDArray[Any]]
@@ -57,10 +58,8 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
         nodes = _to_int8(nodes, constants)
     used = _inputs(nodes)
     constants = {name: value for name, value in constants.items() if name in used}
-    nodes = [*_to_float16(constants), *nodes]
-    del graph.node[:], graph.initializer[:]
-    graph.node.extend(nodes)
-    graph.initializer.extend(numpy_helper.from_array(value, name) for name, value in constants.items())
+    replace_all(graph.node, [*_to_float16(constants), *nodes])
+    replace_all(graph.initializer, (numpy_helper.from_array(value, name) for name, value in constants.items()))
     onnx.save(model, path)
 
 
@@ -98,8 +97,7 @@ def _to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
             quantized.add(source)
             new_nodes += _quantize_rows(source, makers.get(source, ""), constants)
         # Gemm comes only from torch's linear layers, which set no attribute except transB.
-        transposed = any(attribute.name == "transB" and attribute.i for attribute in node.attribute)
-        weights = matrices[node.input[1]].T if transposed else matrices[node.input[1]]
+        weights = matrices[node.input[1]].T if attributes_of(node).get("transB") else matrices[node.input[1]]
         constants[f"{result}.weights"], constants[f"{result}.scales"] = quantize_columns(weights)
         new_nodes += _int8_matmul(source, result, *node.input[2:])
     used = _inputs(new_nodes)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Set
-from dataclasses import dataclass
 from typing import Any
 
 import torch
@@ -11,23 +10,17 @@ from torch.fx import Graph, GraphModule, Node
 from torch.fx.node import map_arg
 
 
-@dataclass(frozen=True)
-class Halves:
-    """The frozen backbone and the trained part of a model. Both share its parameters."""
-
-    prefix: GraphModule
-    suffix: GraphModule
-
-
-def split_frozen_prefix(whole: GraphModule, trainable: Set[str]) -> Halves | None:
+def split_frozen_prefix(whole: GraphModule, trainable: Set[str]) -> tuple[GraphModule, GraphModule] | None:
     """Split an exported model with one input where its `trainable` parameters begin. Return None if it has no backbone.
 
+    The two results, the frozen backbone and the trained part, share the model's parameters.
+
     A backbone must have weights, because otherwise there is nothing to gain. It must pass exactly one tensor to the
-    trained part, and the tensor's first axis must be the batch. See `pack_token_ids` for texts.
+    trained part, and the tensor's first axis must be the batch. See `_pack_token_ids` for texts.
     """
     (source,) = whole.graph.find_nodes(op="placeholder")
     frozen, trained = _sides(whole.graph, source, trainable)
-    passed_on = pack_token_ids(whole, source, frozen, trained)
+    passed_on = _pack_token_ids(whole, source, frozen, trained)
     if len(passed_on) != 1 or source in passed_on:
         return None
     (features,) = passed_on
@@ -36,7 +29,7 @@ def split_frozen_prefix(whole: GraphModule, trainable: Set[str]) -> Halves | Non
     prefix = _prefix(whole, features)
     if next(prefix.parameters(), None) is None:
         return None
-    return Halves(prefix, _suffix(whole, features, frozen))
+    return prefix, _suffix(whole, features, frozen)
 
 
 def _sides(graph: Graph, source: Node, trainable: Set[str]) -> tuple[set[Node], set[Node]]:
@@ -128,7 +121,7 @@ def _has_batch_axis(features: Node, source: Node) -> bool:
 aten = torch.ops.aten
 
 
-def pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained: set[Node]) -> set[Node]:
+def _pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained: set[Node]) -> set[Node]:
     """Let the frozen nodes of a graph pass a single tensor to the trained ones. Return the nodes that are passed on.
 
     The trained layers of a text encoder need an attention mask, which follows from the token ids. A backbone has only

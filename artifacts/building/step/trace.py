@@ -23,12 +23,13 @@ from torch.fx.experimental.proxy_tensor import make_fx
 from torch.fx.experimental.symbolic_shapes import DimDynamic, ShapeEnv, StatelessSymbolicContext
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
+from fedbus.artifacts import graph_names as names
 from fedbus.artifacts.building.outputs import Loss
 from fedbus.artifacts.building.step.batch_norms import with_batch_statistics
 from fedbus.artifacts.building.step.decompositions import decompositions
 from fedbus.artifacts.building.step.loops import RecurrentLayersAsLoops
 from fedbus.artifacts.building.step.rewriting import simplify_graph, simplify_shapes
-from fedbus.artifacts.options import BETAS, EPSILON, MOMENTUM, STATE_ROWS, OptimizerKind, UpdateRule
+from fedbus.artifacts.options import BETAS, EPSILON, MOMENTUM, NORM_EPSILON, STATE_ROWS, BuildOptions, OptimizerKind
 
 GRADIENT_SCALE = 1024.0
 """The loss is multiplied by this factor before backpropagation, and the gradient divided by it afterwards.
@@ -75,9 +76,11 @@ class Layout:
 
 @dataclass(frozen=True)
 class Traced:
-    """A traced program, and a mapping from the names of its constants to their names in the model."""
+    """A traced program, the names of its inputs and outputs, and the names that its constants have in the model."""
 
     program: ExportedProgram
+    inputs: Sequence[str]
+    outputs: Sequence[str]
     constants: Mapping[str, str]
 
 
@@ -100,9 +103,9 @@ def export_graph(model: torch.nn.Module, example: Tensor) -> GraphModule:
     # Refer to a shared parameter or buffer by its first name everywhere.
     first_names = {id(value): name for name, value in (*model.named_parameters(), *model.named_buffers())}
     tensors = (*model.named_parameters(remove_duplicate=False), *model.named_buffers(remove_duplicate=False))
-    names = {name: first_names[id(value)] for name, value in tensors}
+    renamed = {name: first_names[id(value)] for name, value in tensors}
     for node in graph.graph.find_nodes(op="get_attr"):
-        node.target = names.get(node.target, node.target)
+        node.target = renamed.get(node.target, node.target)
     simplify_graph(graph)
     return graph
 
@@ -123,25 +126,16 @@ class _Step(torch.nn.Module):
 
 
 def trace_step(
-    model: GraphModule,
-    layout: Layout,
-    loss: Loss,
-    rule: UpdateRule,
-    example: Tensor,
-    targets: Tensor,
-    *,
-    exact_masks: bool = False,
+    model: GraphModule, layout: Layout, loss: Loss, options: BuildOptions, example: Tensor, targets: Tensor
 ) -> Traced:
     """Trace a training step as a program.
 
     Its arguments are (features, targets, parameters, rate, state, step, anchor) and its results (loss, outputs,
-    parameters, state). Arguments and results that the update rule does not need are left out.
-
-    The features are the inputs of ``model``: the activations of the frozen backbone, if there is one. The parameters
-    are one flat vector. ``rate`` is the learning rate, ``state`` the optimizer's state, and ``step`` the number of
-    the step. ``anchor`` contains the parameters at the beginning of the task. With ``exact_masks``, the gradient of a
-    ReLU is 0 where torch's is, even if the gradient that it gets there is infinite. This takes more time.
+    parameters, state), as ``graph_names.py`` describes them. Those that the optimizer does not need are left out.
     """
+    flat, rows = torch.zeros(layout.count), STATE_ROWS[options.optimizer]
+    optional = {names.STATE: torch.zeros(rows, len(flat)), names.STEP: torch.tensor(1.0)} if rows else {}
+    optional |= {names.ANCHOR: flat.clone()} if options.proximal else {}
     frozen = frozen_tensors(model, layout)
     learned = layout.learned
     in_training = with_batch_statistics(model, layout.statistics) if layout.statistics else model
@@ -158,19 +152,18 @@ def trace_step(
             value * GRADIENT_SCALE, with_gradient, allow_unused=True, materialize_grads=True
         )
         flat_gradient = torch.cat([gradient.reshape(-1) for gradient in gradients]) * (1 / GRADIENT_SCALE)
-        inputs = _update_inputs(rule, parameters, rate, extra)
+        inputs = UpdateInputs(parameters, rate, **dict(zip(optional, extra, strict=True)))
         if statistics:
-            new_parameters, new_state = apply_update(_first(inputs, learned), flat_gradient, rule)
+            new_parameters, new_state = apply_update(_first(inputs, learned), flat_gradient, options)
             new_parameters = torch.cat([new_parameters, *(part.detach().reshape(-1) for part in statistics)])
             if new_state is not None and inputs.state is not None:
                 new_state = torch.cat([new_state, inputs.state[:, learned:]], 1)
         else:
-            new_parameters, new_state = apply_update(inputs, flat_gradient, rule)
+            new_parameters, new_state = apply_update(inputs, flat_gradient, options)
         return (value.detach(), outputs.detach(), new_parameters) + (() if new_state is None else (new_state,))
 
-    flat = torch.zeros(layout.count)
-    inputs = (example, targets, flat, torch.tensor(0.1), *_optional_inputs(rule, flat))
-    table = {**decompositions(), **_EXACT_MASKS} if exact_masks else decompositions()
+    inputs = (example, targets, flat, torch.tensor(0.1), *optional.values())
+    table = {**decompositions(), **_EXACT_MASKS} if options.exact_masks else decompositions()
     # Constants are passed as arguments, because tracing cannot mix real tensors with tensors of a symbolic batch size.
     with _without_fused_kernels():
         graph = _decompose(step, [*inputs, *frozen.values()], batched=2, table=table)
@@ -179,8 +172,10 @@ def trace_step(
         whole = _Step(graph, {**frozen, **constants})
         batched = {0: _batch()}
         program = export(whole, inputs, dynamic_shapes={"given": (batched, batched, *(None for _ in inputs[2:]))})
+    given = [names.FEATURES, names.TARGETS, names.PARAMETERS, names.RATE, *optional]
+    returned = [names.LOSS, names.OUTPUTS, names.NEW_PARAMETERS, *([names.NEW_STATE] if rows else [])]
     # The other constants are not part of the model, so the weights file does not contain them.
-    return Traced(program, dict(zip(whole.names, frozen, strict=False)))
+    return Traced(program, given, returned, dict(zip(whole.names, frozen, strict=False)))
 
 
 def _lift_constants(graph: GraphModule) -> dict[str, Tensor]:
@@ -245,26 +240,15 @@ def trace_prediction(model: GraphModule, layout: Layout, example: Tensor) -> Tra
     shapes = ({0: _batch()}, None)
     with _without_fused_kernels():
         program = export(_Prediction(model, layout), (example, torch.zeros(layout.count)), dynamic_shapes=shapes)
-    return Traced(program, {f"model.{name}": name for name in frozen_tensors(model, layout)})
+    constants = {f"model.{name}": name for name in frozen_tensors(model, layout)}
+    return Traced(program, [names.FEATURES, names.PARAMETERS], [names.OUTPUTS], constants)
 
 
 def trace_prefix(model: GraphModule, example: Tensor) -> Traced:
     """Trace the frozen backbone as a program from inputs to features."""
     with _without_fused_kernels():
         program = export(model, (example,), dynamic_shapes=({0: _batch()},))
-    return Traced(program, {name: name for name in frozen_tensors(model, Layout({}))})
-
-
-def _optional_inputs(rule: UpdateRule, flat: Tensor) -> list[Tensor]:
-    rows = STATE_ROWS[rule.optimizer]
-    state = [torch.zeros(rows, len(flat)), torch.tensor(1.0)] if rows else []
-    return [*state, *([flat.clone()] if rule.proximal else [])]
-
-
-def _update_inputs(rule: UpdateRule, parameters: Tensor, rate: Tensor, extra: Sequence[Tensor]) -> UpdateInputs:
-    rest = list(extra)
-    state, step = (rest.pop(0), rest.pop(0)) if STATE_ROWS[rule.optimizer] else (None, None)
-    return UpdateInputs(parameters, rate, state, step, rest.pop(0) if rule.proximal else None)
+    return Traced(program, [names.INPUTS], [names.FEATURES], {name: name for name in frozen_tensors(model, Layout({}))})
 
 
 def _first(inputs: UpdateInputs, count: int) -> UpdateInputs:
@@ -314,7 +298,7 @@ class UpdateInputs:
     anchor: Tensor | None = None
 
 
-def apply_update(inputs: UpdateInputs, gradient: Tensor, rule: UpdateRule) -> tuple[Tensor, Tensor | None]:
+def apply_update(inputs: UpdateInputs, gradient: Tensor, options: BuildOptions) -> tuple[Tensor, Tensor | None]:
     """Return the parameters and the optimizer state after a step with a gradient float32 [n].
 
     The proximal term adds mu (p - anchor) to the gradient (FedProx, Li et al. 2020, arXiv 1812.06127). Weight decay is
@@ -322,14 +306,14 @@ def apply_update(inputs: UpdateInputs, gradient: Tensor, rule: UpdateRule) -> tu
     adds epsilon to the root of the second moment before bias correction, as onnxruntime's training build does.
     """
     if inputs.anchor is not None:
-        gradient = gradient + rule.proximal * (inputs.parameters - inputs.anchor)
-    if rule.clip_norm is not None:
+        gradient = gradient + options.proximal * (inputs.parameters - inputs.anchor)
+    if options.clip_norm is not None:
         norm = (gradient * gradient).sum().sqrt()
-        gradient = gradient * torch.clamp(rule.clip_norm / (norm + 1e-6), max=1.0)
-    change, state = _direction(inputs, gradient, rule.optimizer)
+        gradient = gradient * torch.clamp(options.clip_norm / (norm + NORM_EPSILON), max=1.0)
+    change, state = _direction(inputs, gradient, options.optimizer)
     parameters = inputs.parameters - inputs.rate * change
-    if rule.weight_decay:
-        parameters = parameters - inputs.rate * rule.weight_decay * parameters
+    if options.weight_decay:
+        parameters = parameters - inputs.rate * options.weight_decay * parameters
     return parameters, state
 
 

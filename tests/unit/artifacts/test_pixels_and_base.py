@@ -8,7 +8,7 @@ import pytest
 from transformers import ViTConfig, ViTImageProcessor
 
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, RARE_CLASSES, BaseTraining, base_indices
+from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, POOL, RARE_CLASSES, base_indices
 from fedbus.artifacts.default_task import HELD_OUT as PARTS
 from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.errors import ExportError
@@ -108,7 +108,7 @@ def test_class_lists_with_fewer_than_two_names_or_empty_names_are_rejected(
 
 def test_the_base_training_uses_fifteen_images_of_each_rare_class() -> None:
     labels = np.random.default_rng(0).integers(0, 10, 60_000)
-    chosen = labels[base_indices(labels, BaseTraining())]
+    chosen = labels[base_indices(labels)]
     counts = np.bincount(chosen, minlength=10)
     assert all(counts[label] == 15 for label in RARE_CLASSES)
     assert all(counts[label] > 1_000 for label in set(range(10)) - set(RARE_CLASSES))
@@ -132,7 +132,7 @@ def test_the_demo_is_evaluated_on_other_images_than_those_to_train_and_to_choose
     ids = {folder: [image.id for image in load_dataset(folder).manifest.images] for folder in (USERS, HELD_OUT)}
     assert ids[HELD_OUT] == [f"test-{index:05d}" for index in range(10_000)[PARTS["B"]]]
     assert not set(range(10_000)[PARTS["A"]]) & set(range(10_000)[PARTS["B"]])
-    trained = {f"train-{index:05d}" for part in BaseTraining().pool for index in part}
+    trained = {f"train-{index:05d}" for part in POOL for index in part}
     assert not trained & set(ids[USERS])
 
 

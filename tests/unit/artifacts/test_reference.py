@@ -17,7 +17,7 @@ from fedbus.artifacts.building.step.trace import cross_entropy
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import STEP
-from fedbus.artifacts.options import BuildOptions, UpdateRule, parse_mode
+from fedbus.artifacts.options import BuildOptions, parse_mode
 from fedbus.artifacts.sources.declared_model import Model, Vectors
 
 
@@ -38,7 +38,7 @@ def take_step(function: Callable[[Tensor], Tensor], rate: float = 0.1) -> None:
     model = TrainableModel(Between(function), parse_mode("full"), seed=0).eval()
     named = dict(model.plain_parameters())
     start = torch.cat([value.detach().reshape(-1) for value in named.values()])
-    reference = Reference(model, list(named), cross_entropy, UpdateRule(), start, rate)
+    reference = Reference(model, list(named), cross_entropy, BuildOptions("full", learning_rate=rate), start)
     inputs = torch.randn(3, 3)
     reference.outputs(inputs)
     for _ in range(3):

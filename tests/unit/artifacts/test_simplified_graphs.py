@@ -10,7 +10,7 @@ from torch import Tensor, nn
 from torch.fx import GraphModule
 
 from fedbus.artifacts.building.step.trace import Layout, cross_entropy, export_graph, trace_step
-from fedbus.artifacts.options import UpdateRule
+from fedbus.artifacts.options import BuildOptions
 
 TOKENS, WIDTH, HEADS = 5, 8, 2
 
@@ -70,7 +70,7 @@ def test_layers_that_treat_tokens_alike_compute_on_one_matrix_of_rows() -> None:
     graph = export_graph(model, torch.randn(3, TOKENS, WIDTH))
     layout = Layout({name: parameter.shape for name, parameter in model.named_parameters()})
     features, targets = torch.randn(3, TOKENS, WIDTH), torch.rand(3, TOKENS, 3)
-    program = trace_step(graph, layout, cross_entropy, UpdateRule(), features, targets).program
+    program = trace_step(graph, layout, cross_entropy, BuildOptions("full"), features, targets).program
     reshapes = program.graph.find_nodes(op="call_function", target=torch.ops.aten.reshape.default)
     ranks = [(node.args[0].meta["val"].ndim, node.meta["val"].ndim) for node in reshapes]
     # Only features, targets and outputs are reshaped. Without the optimisation, every layer and gradient would be.

@@ -99,7 +99,7 @@ def test_an_encoder_gets_a_head_and_both_exported_programs_agree(
     encoder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert is_text_classifier(str(encoder))
-    model = load_text_classifier(str(encoder), classes=("a", "b", "c"), tokens=12, licence="MIT")
+    model = load_text_classifier(str(encoder), classes=("a", "b", "c"), tokens=12)
     short = torch.tensor([[2, 4, 5, 3], [2, 9, 3, 0]])
     torch.testing.assert_close(model.module(short), model.module(torch.nn.functional.pad(short, (0, 5))))
     manifest = build(model, tmp_path / "artifacts")
