@@ -1,4 +1,4 @@
-"""Write the pages of docs/reference from the code: events, commands, settings, HTTP paths and the Python API.
+"""Write the pages of docs/reference from the code: events, commands, settings, variables, HTTP and Python.
 
 With ``--check``, ``python docs/write_reference.py`` writes nothing and exits with 1 if a page is out of date.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import json
 import re
 import sys
 import tomllib
@@ -17,6 +18,7 @@ from typing import Any
 from unittest.mock import MagicMock, patch
 
 import typer
+from pydantic import BaseModel
 from pydantic_settings import BaseSettings
 from starlette.routing import Mount, Route, WebSocketRoute
 from tables import cell, table, type_of  # beside this script
@@ -24,10 +26,12 @@ from written_page import keep
 
 import fedbus
 from fedbus.agents.core.schemas.__main__ import DESCRIPTION
+from fedbus.agents.core.schemas.setting_list import GROUPS, Setting, all_settings, settings_with_options
 from fedbus.agents.gateway import web
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.settings import settings_classes, variable
 from fedbus.agents.tools.cli.main import app
+from fedbus.agents.tools.cli.options import option_of
 from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.payload import EVERY_ROLE, live_messages, payloads
 
@@ -52,7 +56,8 @@ subject in the stream `EVENTS`, and the broker rejects a second write."""
 LIVE = "## Live events\n\nPublished to current subscribers and not stored."
 VALUES = """## Values
 
-Types that several events use. `RunConfig` is also the format of the TOML file for `fedbus run start --config`."""
+Types that several events use. `RunConfig` has the [settings of a run](run_settings.md), a few of them under other
+names than run files have."""
 
 
 def events() -> str:
@@ -96,6 +101,38 @@ def code(value: object) -> str:
     return "" if value in (None, "", [], {}, ()) else f"`{cell(value)}`"
 
 
+# Settings of a run
+
+ABOUT_RUN_SETTINGS = """A run has the same settings and defaults in all commands, in the dashboard and in Python.
+
+- The **key** names a setting in run files, in sweep files and for `fedbus fork --set`. A dot separates a table from its
+  setting: `training.epochs` is `epochs` under `[training]`, and `training={"epochs": 2}` in Python.
+- The **option** belongs to the [commands](commands.md) that start runs. `--quorum` also takes a count of updates.
+  Repeat an option for each entry of a list."""
+
+
+def run_settings() -> str:
+    """Return each setting of a run with its key, option, limits and default, in one table for each group."""
+    parts = ["# Settings of a run", f"{WRITTEN} {ABOUT_RUN_SETTINGS}"]
+    without_option = [each for each in all_settings().values() if not (each.option or each.is_table)]
+    for group in GROUPS:
+        rows = [_run_setting(each) for each in (*settings_with_options(), *without_option) if each.group == group]
+        parts += [f"## {group}", table(("key", "option", "type and limits", "default", "meaning"), rows)]
+    return "\n\n".join(parts)
+
+
+def _run_setting(setting: Setting) -> tuple[str, ...]:
+    if setting.choices:
+        words = "one of " + ", ".join(map(code, setting.choices))
+    elif setting.is_table:
+        words = "text, or a table with the keys below"
+    else:
+        words = "path" if setting.value_type is Path else type_of(setting.adapter().json_schema()["anyOf"][0])
+    default = setting.fixed_default
+    shown = setting.default_text or code(json.dumps(default) if isinstance(default, bool) else default)
+    return code(setting.key), code(setting.option), cell(words), shown, cell(setting.help)
+
+
 # Commands
 
 
@@ -112,12 +149,22 @@ def _command(name: str, command: Any) -> Iterator[str]:
         yield f"## {name}"
         yield prose(command.help)
         options = [option for option in command.params if not option.hidden and option.name != "help"]
-        if rows := [_option(option, context) for option in options]:
+        if own := {option.opts[0] for option in options if option.rich_help_panel in GROUPS}:
+            lacking = [code(each.option) for each in settings_with_options() if each.option not in own]
+            exceptions = f", except {', '.join(lacking)}" if lacking else ""
+            yield f"It also has the options for the [settings of a run](run_settings.md){exceptions}."
+        if rows := [_option(option, context) for option in options if not _is_usual_setting(option)]:
             yield table(("option", "value", "default", "meaning"), rows)
         return
     for subcommand in command.list_commands(context):
         if not (inner_command := command.get_command(context, subcommand)).hidden:
             yield from _command(f"{name} {subcommand}", inner_command)
+
+
+def _is_usual_setting(option: Any) -> bool:
+    """Return whether the page of a run's settings says all about an option of a command."""
+    setting = next((each for each in settings_with_options() if each.option == option.opts[0]), None)
+    return option.rich_help_panel in GROUPS and setting is not None and option.help == option_of(setting.path).help
 
 
 KINDS = {"int": "integer", "float": "number", "str": "text", "bool": "true or false"}
@@ -145,7 +192,7 @@ def shown_default(option: Any) -> str:
     return code(getattr(option.default, "value", option.default))
 
 
-# Settings
+# Environment variables
 
 TITLES = {
     "broker": "Connection to the broker",
@@ -171,7 +218,11 @@ def settings() -> str:
         tables.setdefault(TITLES.get(owner, owner.capitalize()), []).extend(_variables(owner_settings))
     head = ("variable", "type and bounds", "default", "meaning")
     return "\n\n".join(
-        ["# Settings", f"{WRITTEN} {intro}", *(f"## {title}\n\n{table(head, rows)}" for title, rows in tables.items())]
+        [
+            "# Environment variables",
+            f"{WRITTEN} {intro}",
+            *(f"## {title}\n\n{table(head, rows)}" for title, rows in tables.items()),
+        ]
     )
 
 
@@ -255,6 +306,8 @@ def routes() -> Iterator[tuple[str, str]]:
 # Python
 
 VERSION = "The installed version as text: the day of its commit and the start of the commit's hash."
+OLD_NAME = "This is its name in earlier versions."
+"""Ends the docstring of a method that only keeps old programs working. The page leaves these methods out."""
 
 
 def python() -> str:
@@ -265,6 +318,9 @@ def python() -> str:
             parts += [f"## fedbus.{name}", VERSION]
             continue
         exported = getattr(fedbus, name)
+        if callable(exported) and exported.__name__ != name:
+            # This is the name of an earlier version.
+            continue
         if not callable(exported):
             names = ", ".join(f"`{inner}`" for inner in getattr(exported, "__all__", ()))
             text = prose(exported.__doc__) if inspect.ismodule(exported) else f"`{exported}`"
@@ -280,6 +336,9 @@ def python() -> str:
 def signature(function: Callable[..., object]) -> str:
     """Return the signature of a function or class as a code block."""
     name, parameters = function.__name__, str(inspect.signature(function))
+    if inspect.isclass(function) and issubclass(function, BaseModel):
+        # The signature that pydantic writes has its own classes for limits, and whole models as defaults.
+        parameters = f"(*, {', '.join(function.model_fields)})"
     parameters = re.sub(r"(: |-> )'([^']*)'", r"\1\2", parameters).replace("(self, ", "(").replace("(self)", "()")
     # Remove the modules in front of class names.
     parameters = re.sub(r"(?<![\w.])(?:\w+\.)+(?=[A-Z])", "", parameters)
@@ -290,7 +349,7 @@ def _methods(kind: type) -> Iterator[tuple[str, str, Any]]:
     """Yield the name, signature and function of each public method and property. Properties have no signature."""
     for name, member in vars(kind).items():
         function = member.fget if isinstance(member, property) else getattr(member, "__func__", member)
-        if not name.startswith("_") and inspect.isfunction(function):
+        if not name.startswith("_") and inspect.isfunction(function) and OLD_NAME not in (function.__doc__ or ""):
             yield name, "" if isinstance(member, property) else signature(function), function
 
 
@@ -305,7 +364,14 @@ def _docstring(documented: object) -> Iterator[str]:
             yield " ".join(part.split())
 
 
-PAGES = {"events": events, "commands": commands, "settings": settings, "http": http, "python": python}
+PAGES = {
+    "events": events,
+    "commands": commands,
+    "run_settings": run_settings,
+    "settings": settings,
+    "http": http,
+    "python": python,
+}
 
 
 def main(arguments: list[str]) -> int:

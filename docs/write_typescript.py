@@ -37,6 +37,7 @@ from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, 
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION, TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_summary import BINS, MOST_LISTED, UserSummary
@@ -85,6 +86,7 @@ class Module:
 
 
 EVENTS = {f"fedbus.{event.TYPE}": event for event in (getattr(events, name) for name in events.__all__)}
+SETTINGS = [each for each in all_settings().values() if each.option and not each.is_table and each.table != "sources"]
 MODULES = {
     "constants": Module(
         "Values that must be the same in Python and in the page.",
@@ -129,6 +131,16 @@ MODULES = {
         },
         reads=[Progress],
         tables={"EVENTS": EVENTS},
+    ),
+    "settings": Module(
+        "What the settings of a run mean. Each is named by its path in `run.started`.",
+        constants={
+            "SETTING_HELP": ("The meaning of each setting.", {each.path: each.help for each in SETTINGS}),
+            "LABELLERS_OF": (
+                "The only sources of labels with which a setting has an effect.",
+                {each.path: each.labellers for each in SETTINGS if each.labellers},
+            ),
+        },
     ),
     "results": Module(
         "Results by class, by user and of sweeps.",
@@ -478,7 +490,12 @@ def _wrapped(code: str) -> str:
     lines = []
     for line in code.split("\n"):
         indent = " " * (len(line) - len(line.lstrip()) + 2)
-        while len(line) > WIDTH and (at := max(line.rfind(", ", 0, WIDTH) + 1, line.rfind(" | ", 0, WIDTH))) > 0:
+        is_one_text = re.fullmatch(r" *[\w.']+: '.*',", line)
+        while (
+            len(line) > WIDTH
+            and not is_one_text
+            and (at := max(line.rfind(", ", 0, WIDTH) + 1, line.rfind(" | ", 0, WIDTH))) > 0
+        ):
             lines.append(line[:at])
             line = indent + line[at + 1 :]
         lines.append(line)

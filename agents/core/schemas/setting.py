@@ -22,7 +22,7 @@ Group = Literal[
     "Run", "Data and model", "Labels", "Training", "Methods", "Aggregation", "Quorum", "Asynchronous", "Experiments"
 ]
 """Headings of settings in the help, the form and the reference, in their order."""
-LIMITS = ("gt", "ge", "lt", "le", "max_length")
+LIMITS = ("gt", "ge", "lt", "le", "min_length", "max_length")
 """Names of pydantic's limits that a setting can have."""
 
 

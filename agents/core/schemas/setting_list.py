@@ -132,11 +132,15 @@ class Setting(Declaration):
         """
         return parse_settings(given, self.option) if get_origin(self.value_type) is dict else self.stored(given)
 
+    def adapter(self) -> TypeAdapter[Any]:
+        """Return a validator for its values and ``None``."""
+        annotation: Any = Annotated[self.value_type | None, Field(**self.limits)]
+        return TypeAdapter(annotation, config=ConfigDict(allow_inf_nan=False))
+
     def problem_with(self, value: Any) -> str:
         """Return why the field cannot have this value, or an empty text."""
-        annotation: Any = Annotated[self.value_type | None, Field(**self.limits)]
         try:
-            TypeAdapter(annotation, config=ConfigDict(allow_inf_nan=False)).validate_python(value)
+            self.adapter().validate_python(value)
         except ValidationError as error:
             return describe_error(error, part="setting")
         return ""

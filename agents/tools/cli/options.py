@@ -48,7 +48,7 @@ def with_settings(*, without: Collection[str] = (), **changes: Mapping[str, Any]
         settings = [each for each in settings_with_options() if each.path not in without]
         for setting in settings:
             name = _parameter(setting)
-            option = option_of(setting.path, **{**_FOR_COMMANDS.get(setting.path, {}), **changes.get(name, {})})
+            option = option_of(setting.path, **changes.get(name, {}))
             option.rich_help_panel = setting.group
             annotation, default = Annotated[_type(setting), option], False if setting.value_type is bool else None
             parameters.append(
@@ -65,7 +65,7 @@ def with_settings(*, without: Collection[str] = (), **changes: Mapping[str, Any]
 
 def option_of(path: str, **changes: Any) -> Any:
     """Return the option of a setting, which checks its value. ``changes`` replace attributes of ``Setting``."""
-    setting = replace(all_settings()[path], **changes)
+    setting = replace(all_settings()[path], **{**_FOR_COMMANDS.get(path, {}), **changes})
 
     def check(value: Any) -> Any:
         if value is not None and (problem := setting.problem_with(_value(setting, value))):

@@ -12,6 +12,7 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
@@ -35,6 +36,8 @@ from fedbus.bus.recording.files import is_recording_name
 from fedbus.bus.schemas.subjects import events_of_type, valid_token
 from fedbus.bus.schemas.values import MAX_USERS
 
+_QUORUM = all_settings()["quorum.fraction"]
+"""The option of a single round takes only a fraction, as this setting does."""
 round_app = typer.Typer(no_args_is_help=True, help="Start rounds of a run.")
 
 
@@ -119,7 +122,10 @@ async def _begin(
 def round_start(
     run: Annotated[str, typer.Argument(help="Name of the run.")],
     number: Annotated[int, typer.Option("--round", min=1, help="Number of the round.")] = 1,
-    quorum: Annotated[float | None, option_of("quorum.fraction", default_text="the run's quorum")] = None,
+    quorum: Annotated[
+        float | None,
+        option_of("quorum.fraction", help=_QUORUM.help, limits=_QUORUM.limits, default_text="the run's quorum"),
+    ] = None,
     deadline: Annotated[float | None, option_of("quorum.deadline_s", default_text="the run's deadline")] = None,
     fraction: Annotated[float | None, option_of("fraction", default_text="the run's fraction")] = None,
 ) -> None:

@@ -1,4 +1,5 @@
 /** Flatten a run's settings into a table, and compare the settings of several runs. */
+import { LABELLERS_OF, SETTING_HELP } from '../schemas/generated/settings';
 import type { Progress, Simulated } from '../schemas/generated/events';
 import type { Ref } from '../schemas/generated/protocol';
 
@@ -19,16 +20,16 @@ export function flatten(config: unknown, prefix = ''): Map<string, string> {
   return settings;
 }
 
-/**
- * Labelling settings that have no effect, by the source of the labels: the dataset (`truth`), a file (`recorded`), an
- * image classifier (`model`) or a vision model behind an API (`openai`).
- */
-const UNUSED_BY_LABELLER: Readonly<Record<string, readonly string[]>> = {
-  truth: ['model', 'images_per_request', 'concurrency', 'detail'],
-  recorded: ['model', 'images_per_request', 'concurrency', 'detail', 'error_rate'],
-  model: ['images_per_request', 'concurrency', 'detail', 'error_rate'],
-  openai: ['error_rate'],
-};
+const helpTexts = new Map<string, string>(Object.entries(SETTING_HELP));
+const labellersOf = new Map<string, readonly string[]>(Object.entries(LABELLERS_OF));
+
+/** Return what a setting with this value means, or an empty text for a row that users cannot set. */
+export function meaningOf(name: string, value: string): string {
+  if (name === 'strategy' && value === 'scaffold') {
+    return 'SCAFFOLD: clients correct their steps by how far they drift apart.';
+  }
+  return helpTexts.get(name) ?? '';
+}
 
 /** The parts of a `run.started` event that determine how the run proceeds. */
 export interface RunStart {
@@ -61,11 +62,13 @@ export function settingsOf(start: RunStart | null): Flat {
   all.set('data', shortDigest(start.dataset.sha256));
   all.set('artifacts', shortDigest(start.artifacts.sha256));
   all.set('base model', shortDigest(start.base_model.sha256));
-  const unused = (UNUSED_BY_LABELLER[all.get('labelling.provider') ?? ''] ?? []).map((name) => `labelling.${name}`);
+  const labeller = all.get('labelling.provider');
+  const isUsed = (name: string): boolean =>
+    labeller === undefined || (labellersOf.get(name)?.includes(labeller) ?? true);
   // A config without a task type is for images, the only examples that are augmented.
   const isAugmented = !all.has('kind');
   return new Map(
-    [...all].filter(([name]) => !unused.includes(name) && (isAugmented || !name.startsWith('training.augmentation'))),
+    [...all].filter(([name]) => isUsed(name) && (isAugmented || !name.startsWith('training.augmentation'))),
   );
 }
 

@@ -17,8 +17,9 @@ const field = record({
   kind: literal('number', 'choice', 'text'),
   value: text(),
   choices: list(text()),
-  /** Shown under the advanced settings. */
+  /** Whether the field is folded away, under the heading `group`. */
   more: flag,
+  group: text(),
 });
 const form = record({ fields: list(field) });
 const checkResult = record({ problems: named(text()), toml: text(), command: text(), said: optional(text()) });
@@ -28,6 +29,9 @@ type CheckResult = Checked<typeof checkResult>;
 
 /** Entered texts by the name of their field. */
 type Values = Readonly<Record<string, string>>;
+
+/** Fields that are emptied when another one changes: each strategy has its own settings. */
+const RESETS: Readonly<Record<string, Values>> = { strategy: { strategy_settings: '' } };
 
 /** Milliseconds without typing after which the gateway checks the settings. */
 const CHECK_AFTER_MS = 250;
@@ -105,6 +109,7 @@ function Form(props: {
   const [result, setResult] = useState<CheckResult | null>(null);
   const [problem, setProblem] = useState('');
   const [busy, setBusy] = useState(false);
+  const [isUnfolded, setUnfolded] = useState(false);
   const body = { name, like, data, settings: knownSettings(fields, values) };
   const bodyText = JSON.stringify(body);
   // A layout effect runs before the next event, so a reload right after typing loses nothing.
@@ -155,9 +160,10 @@ function Form(props: {
       setting={setting}
       value={values[setting.name] ?? setting.value}
       problem={problems[setting.name] ?? ''}
-      onChange={(value) => setValues({ ...values, [setting.name]: value })}
+      onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
     />
   );
+  const folded = fields.filter(({ more }) => more);
   const names = ['name', ...fields.map((setting) => setting.name)];
   const otherProblems = Object.entries(problems).filter(([name]) => !names.includes(name));
   return (
@@ -173,7 +179,6 @@ function Form(props: {
                 kind: 'text',
                 value: '',
                 choices: [],
-                more: false,
               }}
               value={name}
               problem={problems.name ?? ''}
@@ -181,9 +186,17 @@ function Form(props: {
             />
             {fields.filter(({ more }) => !more).map(row)}
           </div>
-          <details open={fields.some(({ more, name: field }) => more && problems[field] !== undefined)}>
+          <details
+            open={isUnfolded || folded.some((setting) => problems[setting.name] !== undefined)}
+            onToggle={(event) => setUnfolded(event.currentTarget.open)}
+          >
             <summary>Advanced settings</summary>
-            <div class="fields">{fields.filter(({ more }) => more).map(row)}</div>
+            {[...new Set(folded.map(({ group }) => group))].map((group) => (
+              <fieldset class="field-group" key={group}>
+                <legend>{group}</legend>
+                <div class="fields">{folded.filter((setting) => setting.group === group).map(row)}</div>
+              </fieldset>
+            ))}
           </details>
         </Card>
       </div>
@@ -224,7 +237,7 @@ function Form(props: {
 }
 
 function Field(props: {
-  setting: Form['fields'][number];
+  setting: Omit<Form['fields'][number], 'more' | 'group'>;
   value: string;
   problem: string;
   onChange: (value: string) => void;
@@ -238,7 +251,9 @@ function Field(props: {
       {setting.kind === 'choice' ? (
         <select {...common} onChange={(event) => onChange(event.currentTarget.value)}>
           {setting.choices.map((choice) => (
-            <option key={choice}>{choice}</option>
+            <option key={choice} value={choice}>
+              {choice || 'default'}
+            </option>
           ))}
         </select>
       ) : (

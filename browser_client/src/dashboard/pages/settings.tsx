@@ -1,7 +1,6 @@
 /** All settings of a run, and a link to start another run with them. */
 import type { JSX } from 'preact';
-import { meaningOf } from '../../runs/setting_meanings';
-import { settingsOf } from '../../runs/settings_table';
+import { meaningOf, settingsOf } from '../../runs/settings_table';
 import { runStartOf, useModel, useRunName } from '../context';
 import type { OpenRun } from '../model';
 import { Card, Heading, Link } from '../parts/small';
