@@ -27,7 +27,7 @@ from fedbus.artifacts.model_input import class_settings
 from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
-from fedbus.data.fashion_mnist_source import CLASSES, DEFAULT_SOURCE, load_split
+from fedbus.data.fashion_mnist import CLASSES, DEFAULT_SOURCE, load_split
 
 MEAN, STD = (0.5,), (0.5,)
 RARE_CLASSES = (CLASSES.index("sneaker"), CLASSES.index("bag"))

@@ -8,7 +8,7 @@ from typing import Annotated, Self
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from fedbus.data.class_names import ClassNames
-from fedbus.data.image_sides import Size, sides
+from fedbus.data.image_format import Size, sides
 
 OMIT_NONE = Field(exclude_if=lambda value: value is None)
 """Leaves a field out of the manifest if it is None."""

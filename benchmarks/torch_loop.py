@@ -30,9 +30,8 @@ from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import parse_mode
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.data.dataset import load_dataset
+from fedbus.data.fashion_mnist import DEFAULT_SOURCE, USERS, load_split
 from fedbus.data.fashion_mnist import HELD_OUT as SHIPPED_HELD_OUT
-from fedbus.data.fashion_mnist import USERS
-from fedbus.data.fashion_mnist_source import DEFAULT_SOURCE, load_split
 from fedbus.data.partition import partition
 
 # Share of labels that are replaced by a random wrong class, as in the default task.

@@ -1,1 +1,4 @@
-"""Datasets of images, vectors or text: prepare them from files, generate samples, and partition them across users."""
+"""Datasets of images, vectors or text: store them, prepare them from files, and partition them across users.
+
+`preparing/` converts a source into examples. It uses the readers in `formats/`, and `tables/` and `images/`.
+"""

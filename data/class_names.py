@@ -11,10 +11,10 @@ from typing import Annotated
 from pydantic import AfterValidator
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, ClassName
-from fedbus.data.encodings import read_text
 from fedbus.data.errors import ClassNamesError, PreparationError
-from fedbus.data.files import some_of
-from fedbus.data.tables.marks import folded, plain_label, short, without_stop
+from fedbus.data.file_access import read_text
+from fedbus.data.tables.marks import folded, plain_label, without_stop
+from fedbus.data.wording import listed
 
 _HINT = "write one class name per line, or a JSON list, or a JSON object from index to name"
 
@@ -111,11 +111,6 @@ def as_classes(labels: Iterable[str], classes: Sequence[str]) -> list[str]:
             names[label] = matches[0] if len(matches) == 1 else label
         found.append(names[label])
     return found
-
-
-def listed(names: Iterable[str]) -> str:
-    """Return the first names for a message. A column of whole texts may have been chosen as labels."""
-    return some_of([short(name) for name in names])
 
 
 def unknown_classes(source: str, unknown: Sequence[str], classes: Sequence[str], how: str = "") -> PreparationError:

@@ -12,7 +12,7 @@ import contextlib
 import gc
 import hashlib
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -29,8 +29,7 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, is_none
-from fedbus.data.standardisation import Scaling
-from fedbus.data.tables.schema import TableSchema, schema_file
+from fedbus.data.tables.schema import Scaling, TableSchema, schema_file
 from fedbus.data.user_dataset import BROKEN_TENSORS, FORMS, form_name
 
 MANIFEST_NAME = "manifest.json"
@@ -39,7 +38,7 @@ USERS, HELD_OUT = "users", "held_out"
 SCHEMA_NAME = "schema.json"
 """Schema of a table, which people can read and edit. Programs read it in the manifest."""
 JOURNAL_NAME = "manifest.partial.json"
-"""Manifest of the images written so far by a preparation (`fedbus.data.prepare`) that has not finished."""
+"""Manifest of the images written so far by a preparation (`fedbus.data.images.writing`) that has not finished."""
 PART_BYTES = 64 * 1024 * 1024
 """Maximum bytes of the tensor in one file, which bounds the memory needed to read it."""
 MAX_ID, MAX_SOURCE = 500, 4_000
@@ -376,3 +375,36 @@ def _verify(path: Path, sha256: str) -> None:
         raise DatasetIntegrityError(
             f"{path} has SHA-256 {actual}, not {sha256} as in its manifest", hint="build the dataset again"
         )
+
+
+def write_labels(
+    dataset: Dataset, labels: Mapping[str, str], classes: Sequence[str], *, drop_unlabelled: bool = False
+) -> None:
+    """Replace all labels in a dataset's folder. A reader sees the old dataset or the new one, also after a crash.
+
+    Args:
+        dataset: the dataset.
+        labels: the new labels by id. The other examples have none.
+        classes: the classes of a dataset that has none yet. Other datasets keep theirs.
+        drop_unlabelled: remove the examples without a label.
+
+    Raises:
+        DatasetError: a label is not one of the dataset's classes.
+    """
+    before = dataset.manifest
+    entries = [entry.model_copy(update={"label": labels.get(entry.id)}) for entry in before.images]
+    kept = [index for index, entry in enumerate(entries) if entry.label is not None or not drop_unlabelled]
+    known = before.classes or tuple(classes)
+    if unknown := sorted(set(labels.values()) - set(known)):
+        raise DatasetError(
+            f"{dataset.directory} has no class {unknown[0]!r}", hint="label its images with the dataset's own classes"
+        )
+    parts = before.parts
+    if len(kept) < len(entries):
+        # The new files have other names, because the old manifest needs the old ones until it is replaced.
+        number = 1 + max(int(part.path.split("-")[1].split(".")[0]) for part in before.parts)
+        parts = write_parts(dataset.directory, before.form, dataset.examples[np.array(kept)], number=number)
+    changed = {"classes": known, "images": tuple(entries[index] for index in kept), "parts": parts}
+    write_manifest(dataset.directory / MANIFEST_NAME, DatasetManifest.model_validate({**dict(before), **changed}))
+    for part in set(before.parts) - set(parts):
+        (dataset.directory / part.path).unlink()

@@ -11,16 +11,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.bus.schemas.values import MAX_CLASSES
-from fedbus.data.class_names import bounded, listed, sorted_names
+from fedbus.data.class_names import bounded, sorted_names
 from fedbus.data.dataset import DatasetManifest, ExampleFormat, ImageEntry, SkippedEntry, write_dataset
 from fedbus.data.errors import PreparationError
-from fedbus.data.image_format import ImageFormat
-from fedbus.data.image_sides import as_size
-from fedbus.data.standardisation import Scaling
-from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.schema import CategoryColumn, TableSchema, YesNoColumn
-from fedbus.data.tables.usefulness import series_of
+from fedbus.data.image_format import ImageFormat, as_size
+from fedbus.data.tables.columns import positions_of
+from fedbus.data.tables.content import series_of
+from fedbus.data.tables.schema import CategoryColumn, Scaling, TableSchema, YesNoColumn
 from fedbus.data.user_dataset import form_name
+from fedbus.data.wording import listed
 
 SAME_RANGE = 10
 """Columns that are numbered alike have one scale unless the largest value is this many times that of most columns."""

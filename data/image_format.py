@@ -1,23 +1,38 @@
-"""Describe the format of a dataset's images, and how they got it."""
+"""Describe the size and channels of a dataset's images, and how they were resized and scaled."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Annotated, Literal, Self
 
-from pydantic import Field, model_validator
+from pydantic import AfterValidator, Field, model_validator
 
 from fedbus.bus.schemas.values import Frozen
-from fedbus.data.image_sides import Size, sides
+
+_Side = Annotated[int, Field(ge=1)]
+MAX_SIDE = 1024
+"""Maximum height and width of images in pixels. Models take fewer."""
+
+
+def as_size(height: int, width: int) -> int | tuple[int, int]:
+    """Return the size of images: the side of a square in pixels, or (height, width)."""
+    return height if height == width else (height, width)
+
+
+def sides(size: int | tuple[int, int]) -> tuple[int, int]:
+    """Return the height and width in pixels that `as_size` has written."""
+    return (size, size) if isinstance(size, int) else size
+
+
+Size = Annotated[
+    _Side | tuple[_Side, _Side], AfterValidator(lambda size: size if isinstance(size, int) else as_size(*size))
+]
+"""Field type for the size of images. A pair of equal numbers becomes one number."""
 
 
 def is_none(value: object) -> bool:
     """Return whether a field without a value can be left out of a manifest."""
     return value is None
-
-
-MAX_SIDE = 1024
-"""Maximum height and width of images in pixels. Models take fewer."""
 
 
 class ImageFormat(Frozen):

@@ -1,7 +1,8 @@
 """Partition a dataset across users. The result is a list of example indices for each user.
 
 The same arguments always give the same partition. A user is a participant of a run. An owner is a person or group that
-the dataset names for an example, such as the author of a text.
+the dataset names for an example, such as the author of a text. `labels` are the class indices of all examples, int64
+[n]. Schemes from the literature follow their published definitions, so that results can be compared with their tables.
 """
 
 from __future__ import annotations
@@ -17,9 +18,7 @@ from numpy.typing import NDArray
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PartitionError
-from fedbus.data.files import some_of
-from fedbus.data.published_partitions import check_alpha, hsu, label_quantity, niid_dirichlet
-from fedbus.data.sizes import SIZES, check_mean, sizes_of
+from fedbus.data.wording import some_of
 
 Partition = list[list[int]]
 """Indices of each user's examples."""
@@ -28,6 +27,7 @@ SCHEMES = "iid, dirichlet:ALPHA, by-user or another scheme (see docs/data.md)"
 MAX_MOVED = 0.1
 """Maximum share of the examples that ``dirichlet_split`` may move to keep users within `MAX_IMAGES_PER_USER`."""
 _LABEL_ALL = "use in-order or iid, or label the examples first"
+SIZES = "linear, square, exponential or power-law:EXPONENT"
 _ALL_SCHEMES = (
     "in-order, iid, dirichlet:ALPHA, hsu:ALPHA, pathological:CLASSES, shards:COUNT, dirichlet-split:ALPHA, "
     "niid-dirichlet:ALPHA, label-quantity:CLASSES, by-user, by-user:OWNERS or by-folder; the first six can have "
@@ -40,6 +40,10 @@ _BY_CLASS = (
 """Schemes that need a label for every example."""
 _OWN_SIZES = ("dirichlet-split", "niid-dirichlet", "label-quantity", "by-user", "by-folder")
 """Schemes that determine how many examples each user gets."""
+NIID_MINIMUM = 10
+"""Smallest number of examples of a user in ``niid_dirichlet``, as in NIID-Bench."""
+_MAX_DRAWS = 500
+"""Draws after which ``niid_dirichlet`` gives up. They take about a second for 100 users and ten classes."""
 
 
 def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed: int) -> Partition:
@@ -47,7 +51,7 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
 
     Each user gets `per_user` examples, with these exceptions:
 
-    - With sizes after a plus (see `fedbus.data.sizes`) and with "dirichlet-split", "niid-dirichlet" and
+    - With sizes after a plus (see `fedbus.data.partition`) and with "dirichlet-split", "niid-dirichlet" and
       "label-quantity", `per_user` is the average.
     - With "by-user", each user gets the examples of one owner in the dataset, or of several, but at most `per_user`.
     - With "by-folder", each user gets the images of one top-level folder, but at most `per_user`.
@@ -314,3 +318,205 @@ def _what_fits(count: int, users: int, per_user: int) -> str:
     largest = {"--examples": count // users, "--users": count // per_user}
     fitting = [f"{option} {value}" for option, value in largest.items() if value]
     return f"{' or '.join(fitting)} fits" if fitting else "use fewer users and fewer examples per user"
+
+
+def check_alpha(alpha: float) -> None:
+    """Raise PartitionError if the concentration of a Dirichlet distribution is out of range."""
+    if not 0 < alpha < float("inf"):
+        raise PartitionError(f"alpha must be greater than 0, not {alpha}")
+
+
+def hsu(labels: NDArray[np.int64], sizes: list[int], *, alpha: float, seed: int) -> list[list[int]]:
+    """Give each user a class mix q ~ Dirichlet(alpha * p), where p is the class mix of the dataset.
+
+    This is the definition of Hsu et al. 2019 (arXiv 1909.06335). With ten equally frequent classes, each concentration
+    is alpha / 10. A class without examples left is drawn no more.
+    """
+    check_alpha(alpha)
+    generator = np.random.default_rng(seed)
+    pools = [generator.permutation(np.flatnonzero(labels == label)).tolist() for label in np.unique(labels)]
+    left = np.array([len(pool) for pool in pools])
+    concentrations = np.maximum(alpha * left / len(labels), 1e-6)
+    partition: list[list[int]] = []
+    for size in sizes:
+        mix = generator.dirichlet(concentrations)
+        chosen: list[int] = []
+        while missing := size - len(chosen):
+            weights = np.where(left > 0, mix, 0.0)
+            if weights.sum() <= 0:
+                weights = left.astype(np.float64)
+            taken = np.minimum(generator.multinomial(missing, weights / weights.sum()), left)
+            for pool, count in zip(pools, taken.tolist(), strict=True):
+                chosen.extend(pool.pop() for _ in range(count))
+            left -= taken
+        partition.append(chosen)
+    return partition
+
+
+def niid_dirichlet(labels: NDArray[np.int64], users: int, per_user: int, *, alpha: float, seed: int) -> list[list[int]]:
+    """Split each class among the users by shares from Dirichlet(alpha), without users far above the average.
+
+    This is the label imbalance by distribution of NIID-Bench (Li et al. 2021, arXiv 2102.02079). Classes are split one
+    after the other. A user who already has the average number of examples gets nothing from further classes. All is
+    drawn again until each user has at least `NIID_MINIMUM` examples.
+
+    Raises PartitionError if `_MAX_DRAWS` draws leave a user with fewer.
+    """
+    check_alpha(alpha)
+    check_mean(per_user)
+    if per_user < NIID_MINIMUM:
+        raise PartitionError(
+            f"niid-dirichlet gives each user at least {NIID_MINIMUM} examples, so the average cannot be {per_user}",
+            hint=f"--examples {NIID_MINIMUM} or more, or dirichlet-split:{alpha:g}",
+        )
+    generator = np.random.default_rng(seed)
+    members = _members(labels, users * per_user, generator)
+    for _ in range(_MAX_DRAWS):
+        ends = _balanced_ends(members, users, per_user, alpha, generator)
+        counts = np.diff(ends, axis=1, prepend=0).sum(axis=0)
+        if counts.min() >= NIID_MINIMUM:
+            break
+    else:
+        raise PartitionError(
+            f"{_MAX_DRAWS} draws with alpha {alpha:g} gave some user fewer than {NIID_MINIMUM} examples",
+            hint="use a larger alpha, more examples per user or fewer users",
+        )
+    _check_largest(int(counts.max()))
+    return _dealt(members, [own[:-1] for own in ends], users)
+
+
+def label_quantity(labels: NDArray[np.int64], users: int, per_user: int, *, classes: int, seed: int) -> list[list[int]]:
+    """Give each user `classes` classes, and split each class equally among the users who have it.
+
+    This is the label imbalance by quantity of NIID-Bench (Li et al. 2021, arXiv 2102.02079), which its tables call
+    "#C = 2". The first class of user i is class i modulo the number of classes, and the others are random. Users
+    therefore have unequal numbers of examples. Examples of a class that no user has are left out.
+
+    Raises PartitionError if a user would have no examples or too many.
+    """
+    check_mean(per_user)
+    generator = np.random.default_rng(seed)
+    members = _members(labels, users * per_user, generator)
+    if not 1 <= classes <= len(members):
+        raise PartitionError(f"users cannot have {classes} of {len(members)} classes")
+    owners: list[list[int]] = [[] for _ in members]
+    for user in range(users):
+        first = user % len(members)
+        others = np.delete(np.arange(len(members)), first)
+        for label in (first, *generator.choice(others, classes - 1, replace=False).tolist()):
+            owners[label].append(user)
+    partition: list[list[int]] = [[] for _ in range(users)]
+    for own, indices in zip(owners, members, strict=True):
+        for user, part in zip(own, np.array_split(indices, max(1, len(own))), strict=False):
+            partition[user].extend(part.tolist())
+    _check_largest(max(map(len, partition)))
+    if not all(partition):
+        raise PartitionError("some users would have no examples", hint="use more examples per user or fewer users")
+    return partition
+
+
+def _members(labels: NDArray[np.int64], count: int, generator: np.random.Generator) -> list[NDArray[np.int64]]:
+    """Draw `count` examples, and return the indices of each class in random order."""
+    drawn = generator.permutation(len(labels))[:count]
+    return [drawn[labels[drawn] == label] for label in np.unique(labels[drawn])]
+
+
+def _balanced_ends(
+    members: list[NDArray[np.int64]], users: int, average: int, alpha: float, generator: np.random.Generator
+) -> NDArray[np.int64]:
+    """Return where each user's part of each class ends, int64 [classes, users]."""
+    counts = np.zeros(users, dtype=np.int64)
+    ends = np.zeros((len(members), users), dtype=np.int64)
+    for own, indices in zip(ends, members, strict=True):
+        shares = generator.dirichlet(np.full(users, max(alpha, 1e-6))) * (counts < average)
+        if shares.sum() <= 0:
+            # With a tiny alpha, the only users with a share may be those who get nothing more.
+            shares = (counts < average).astype(np.float64)
+        own[:] = np.cumsum(shares / shares.sum()) * len(indices)
+        own[-1] = len(indices)
+        counts += np.diff(own, prepend=0)
+    return ends
+
+
+def _dealt(members: list[NDArray[np.int64]], ends: list[NDArray[np.int64]], users: int) -> list[list[int]]:
+    """Cut the examples of each class at the given ends, and return the examples of each user."""
+    partition: list[list[int]] = [[] for _ in range(users)]
+    for indices, own in zip(members, ends, strict=True):
+        for chosen, part in zip(partition, np.split(indices, own), strict=True):
+            chosen.extend(part.tolist())
+    return partition
+
+
+def _check_largest(count: int) -> None:
+    if count > MAX_IMAGES_PER_USER:
+        raise PartitionError(
+            f"a user would have {count} examples, and the maximum is {MAX_IMAGES_PER_USER}",
+            hint="use fewer examples per user, or more users",
+        )
+
+
+def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
+    """Return the number of examples of each user, which is `mean` on average.
+
+    `sizes` is the distribution:
+
+    - empty: each user has `mean` examples.
+    - "linear", "square" or "exponential": sizes grow with the user's index, as in Flower Datasets' partitioners.
+    - "power-law:A": sizes fall as 1 / index^A, so that few users have most examples (as in Li et al. 2020, arXiv
+      1812.06127).
+
+    All numbers are from 1 to `MAX_IMAGES_PER_USER`.
+
+    Raises PartitionError if the distribution is unknown, or if its exponent or the average is out of range. Raises
+    ValueError if the exponent is not a number.
+    """
+    check_mean(mean)
+    if not sizes:
+        return [mean] * users
+    number = np.arange(1, users + 1, dtype=np.float64)
+    name, _, argument = sizes.partition(":")
+    match name, argument:
+        case "linear", "":
+            weights = number
+        case "square", "":
+            weights = number**2
+        case "exponential", "":
+            weights = np.exp(number - users)
+        case "power-law", _:
+            exponent = float(argument)
+            if not 0 < exponent <= 10:
+                raise PartitionError(f"the exponent of power-law must be above 0 and at most 10, not {argument}")
+            weights = number**-exponent
+        case _:
+            raise PartitionError(f"unknown sizes {sizes!r}", hint=f"use {SIZES}")
+    return [int(size) for size in within_bounds(weights, users * mean)]
+
+
+def check_mean(mean: int) -> None:
+    """Raise PartitionError if the average number of examples per user is out of range."""
+    if not 1 <= mean <= MAX_IMAGES_PER_USER:
+        raise PartitionError(f"a user can have 1 to {MAX_IMAGES_PER_USER} examples, not {mean}")
+
+
+def within_bounds(weights: NDArray[np.float64], total: int) -> NDArray[np.int64]:
+    """Return whole numbers from 1 to `MAX_IMAGES_PER_USER` with the sum `total`, nearly in proportion to `weights` [n].
+
+    Numbers at a bound are clipped, and the others are scaled to keep the sum. `total` must be between n and
+    n * `MAX_IMAGES_PER_USER`.
+    """
+    # With a positive weight, even the smallest number can grow when all others are at their bound.
+    weights = np.maximum(weights / weights.max(), 1e-12)
+    low, high = 0.0, MAX_IMAGES_PER_USER / float(weights.min())
+    # Find the scale factor by bisection. The sum grows with it.
+    while low < (factor := (low + high) / 2) < high:
+        if np.clip(weights * factor, 1, MAX_IMAGES_PER_USER).sum() < total:
+            low = factor
+        else:
+            high = factor
+    exact = np.clip(weights * low, 1, MAX_IMAGES_PER_USER)
+    sizes = np.floor(exact).astype(np.int64)
+    # Distribute what rounding down has lost, beginning with the numbers that lost most.
+    by_loss = np.argsort(sizes - exact, kind="stable")
+    while missing := total - int(sizes.sum()):
+        sizes[by_loss[sizes[by_loss] < MAX_IMAGES_PER_USER][:missing]] += 1
+    return sizes

@@ -15,11 +15,12 @@ from PIL import Image
 from fedbus.data.dataset import ImageEntry, load_dataset
 from fedbus.data.errors import SourceMissingError
 from fedbus.data.examples import Examples, with_classes
-from fedbus.data.fashion_mnist import HELD_OUT, USERS
-from fedbus.data.fashion_mnist_source import CLASSES, DEFAULT_SOURCE, load_split
-from fedbus.data.texts import Texts, hold_out_ends, open_tokenizer, windows
+from fedbus.data.fashion_mnist import CLASSES, DEFAULT_SOURCE, HELD_OUT, USERS, load_split
+from fedbus.data.formats.text_files import Texts
+from fedbus.data.preparing.text_examples import hold_out_ends, windows
+from fedbus.data.tokens import open_tokenizer
 
-TOKENS, STRIDE = 64, 16
+_TOKENS, _STRIDE = 64, 16
 """Length of a window of text, and the distance between the beginnings of two windows, in bytes."""
 MIN_TEXT = 2_000
 """Minimum characters of a module's docstrings for the module to become a user."""
@@ -66,7 +67,7 @@ def python_text(library: Path | None = None) -> Sample:
         raise SourceMissingError("Python's standard library is installed without sources", hint="use another Python")
     tokenizer = open_tokenizer()
     users, held_out = with_classes(
-        [windows(part, tokenizer, tokens=TOKENS, stride=STRIDE) for part in hold_out_ends(texts, 0.1)]
+        [windows(part, tokenizer, tokens=_TOKENS, stride=_STRIDE) for part in hold_out_ends(texts, 0.1)]
     )
     notice = (
         f"Docstrings of the standard library of Python {platform.python_version()}, Copyright (c) 2001 Python Software "

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Literal
 
 import numpy as np
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.files import some_of
-from fedbus.data.source_options import Note, Split
+from fedbus.data.wording import Note, some_of
 
 MIN_USERS = 5
 """Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
@@ -30,6 +30,7 @@ Owner = str | int
 """The name of a user, or the index of an example without a user."""
 Counts = Counter[str | None]
 """Number of examples of each class. None stands for examples whose class does not matter, such as quantities."""
+Split = Literal["by-user", "within-users"]
 
 
 @dataclass(frozen=True)

@@ -13,12 +13,11 @@ from safetensors import SafetensorError
 from safetensors.numpy import load, save
 
 from fedbus.data.errors import UserDatasetError
+from fedbus.data.image_format import MAX_SIDE
 
 MEDIA_TYPE = "application/x-safetensors"
 MAX_BYTES = 1 << 30
 """Maximum bytes of a user dataset."""
-MAX_SIDE = 1024
-"""Maximum width and height of an image in pixels."""
 MAX_CHANNELS = 4
 """Maximum number of colour channels of an image, including transparency."""
 BROKEN_TENSORS = (SafetensorError, ValueError, KeyError, TypeError, AttributeError)

@@ -16,10 +16,9 @@ from fedbus.agents.runtime.run_control.data_summary import DataSummary, summaris
 from fedbus.artifacts.manifest import SUGGESTED, load_manifest
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.dataset import USERS, load_dataset
-from fedbus.data.files import some_of
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.tables.frames import table_of_frame
-from fedbus.data.tables.table import Table
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.tables.table import Table, table_of_frame
+from fedbus.data.wording import some_of
 
 if TYPE_CHECKING:
     from pandas import DataFrame

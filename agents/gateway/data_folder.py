@@ -24,7 +24,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import USERS
-from fedbus.data.files import size_text
+from fedbus.data.wording import size_text
 
 log = logging.getLogger(__name__)
 ENTRY_FILE = "entry.json"

@@ -36,13 +36,13 @@ from fedbus.artifacts.suggested_build import build_command
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.archives import content_of, is_archive, unpack
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, QuestionError
-from fedbus.data.json_parts import read_json_parts
-from fedbus.data.part_names import TRAIN
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.tables.files import has_table, read_table
+from fedbus.data.formats.archives import content_of, is_archive, unpack
+from fedbus.data.formats.part_names import TRAIN
+from fedbus.data.formats.table_files import has_table, read_table
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.parts import read_json_parts
 
 UNPACKED = "unpacked"
 """Folder of the files of a ZIP archive, until all of them are unpacked."""

@@ -12,8 +12,8 @@ from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.errors import FedbusError
 from fedbus.data.errors import QuestionError
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.sources import read_source
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.sources import read_source
 
 MODEL_OPTION, LABELLER_OPTION = "model", "labeller"
 """Options of the dashboard for photos. The others are fields of ``SourceOptions``."""

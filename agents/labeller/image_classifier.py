@@ -21,8 +21,7 @@ from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.hub import loading
-from fedbus.data.class_names import listed
-from fedbus.data.files import some_of
+from fedbus.data.wording import listed, some_of
 
 log = logging.getLogger(__name__)
 _MODES = {1: "L", 3: "RGB"}

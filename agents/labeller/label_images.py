@@ -20,8 +20,7 @@ from fedbus.agents.labeller.openai_provider import batch_labeller, check_limit, 
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.providers import model_labeller, read_recorded
 from fedbus.agents.labeller.settings import FOR_DATA_LABELS, LabellerSettings
-from fedbus.data.dataset import load_dataset
-from fedbus.data.relabel import write_labels
+from fedbus.data.dataset import load_dataset, write_labels
 
 
 def estimate_images(

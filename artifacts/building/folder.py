@@ -19,7 +19,7 @@ from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, WEIGH
 from fedbus.bus.process.files import NOTHING, check_output, sha256_of, try_lock, write_atomically
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
-from fedbus.data.texts import TOKENIZER_NAME
+from fedbus.data.tokens import TOKENIZER_NAME
 
 _ONNX, _BYTES, _SAFETENSORS = "application/onnx", "application/octet-stream", "application/x-safetensors"
 FILES = {

@@ -27,7 +27,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.graph_names import ACTIVATIONS, LABELS, LOGITS, LOSS, PIXELS
 from fedbus.artifacts.graphs import IR_VERSION, needed_nodes, rename_values, replace_all
 from fedbus.artifacts.options import BETAS, EPSILON
-from fedbus.data.files import some_of
+from fedbus.data.wording import some_of
 
 # In this opset, LayerNorm becomes primitive nodes. onnxruntime's gradient builder aborts on the LayerNormalization
 # operator of opset 17.

@@ -16,7 +16,7 @@ from fedbus.artifacts.manifest import DEFAULT_KIND, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.weights import Weights
-from fedbus.data.standardisation import Scaling
+from fedbus.data.tables.schema import Scaling
 
 KIND, MODEL_SPEC, SCALING = "fedbus.kind", "fedbus.model", "fedbus.scaling"
 """Keys of the ONNX file's metadata: the task type; the model's input and classes as JSON (`ModelFacts`); and the

@@ -20,10 +20,10 @@ from fedbus.artifacts.options import LORA_SCALE, parse_mode
 from fedbus.artifacts.weights import Weights, complete_weights, merge_lora, saved_names
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.errors import PreparationError
-from fedbus.data.files import some_of
 from fedbus.data.image_format import Resizing
-from fedbus.data.image_processors import PLAIN, steps_of
-from fedbus.data.texts import TOKENIZER_NAME
+from fedbus.data.images.processors import PLAIN, steps_of
+from fedbus.data.tokens import TOKENIZER_NAME
+from fedbus.data.wording import some_of
 
 CONFIG, WEIGHTS, PROCESSOR, CARD = "config.json", "model.safetensors", "preprocessor_config.json", "README.md"
 ADAPTER_CONFIG, ADAPTER_WEIGHTS = "adapter_config.json", "adapter_model.safetensors"

@@ -15,12 +15,19 @@ from fedbus.artifacts.manifest import POOLING, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
 from fedbus.data.dataset import SCHEMA_NAME
-from fedbus.data.files import some_of
 from fedbus.data.image_format import ImageFormat, Resizing
-from fedbus.data.standardisation import Scaling
 from fedbus.data.tables.marks import YES
-from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, TableSchema, YesNoColumn
-from fedbus.data.texts import TOKENIZER_NAME
+from fedbus.data.tables.schema import (
+    CategoryColumn,
+    Column,
+    DateColumn,
+    NumberColumn,
+    Scaling,
+    TableSchema,
+    YesNoColumn,
+)
+from fedbus.data.tokens import TOKENIZER_NAME
+from fedbus.data.wording import some_of
 
 PICTURE = "picture.jpg"
 

@@ -18,8 +18,8 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 from fedbus.artifacts.normalisation import standardised_levels
 from fedbus.artifacts.weights import Weights
-from fedbus.data.files import some_of
-from fedbus.data.standardisation import Scaling
+from fedbus.data.tables.schema import Scaling
+from fedbus.data.wording import some_of
 
 
 def whole_eval_model(manifest: ArtifactManifest, files: Mapping[str, Path], weights: Weights, source: str) -> Any:

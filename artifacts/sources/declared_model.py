@@ -24,10 +24,9 @@ from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, Te
 from fedbus.artifacts.normalisation import standardised_levels
 from fedbus.data.class_names import bounded, make_unique
 from fedbus.data.dataset import MAX_VALUES, ExampleFormat
-from fedbus.data.image_format import MAX_SIDE
-from fedbus.data.image_sides import as_size, sides
-from fedbus.data.tables.marks import count_of, short
-from fedbus.data.texts import TOKENIZER_NAME
+from fedbus.data.image_format import MAX_SIDE, as_size, sides
+from fedbus.data.tokens import TOKENIZER_NAME
+from fedbus.data.wording import count_of, short
 
 MAX_VOCABULARY = 1 << 24
 """Largest number of token ids. They are stored as float32, which represents no larger integers exactly."""

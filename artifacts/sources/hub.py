@@ -24,10 +24,9 @@ from transformers.utils.logging import disable_progress_bar, get_verbosity, set_
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.progress import Progress, Stage, repeating
-from fedbus.data.encodings import read_text
-from fedbus.data.files import some_of
-from fedbus.data.texts import TOKENIZER_NAME
-from fedbus.data.vocabulary_files import VOCABULARIES, converted_tokenizer
+from fedbus.data.file_access import read_text
+from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, converted_tokenizer
+from fedbus.data.wording import some_of
 
 CHECKPOINT = re.compile(r"checkpoint-(\d+)")
 """Name of a folder that a Trainer of transformers writes, with the number of its step."""

@@ -22,10 +22,9 @@ from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.hub import card_licence, json_file, loading
 from fedbus.data.class_names import bounded, make_unique
 from fedbus.data.errors import PreparationError
-from fedbus.data.files import some_of
-from fedbus.data.image_format import Resizing
-from fedbus.data.image_processors import FILE_NAME
-from fedbus.data.image_sides import as_size, sides
+from fedbus.data.image_format import Resizing, as_size, sides
+from fedbus.data.images.processors import FILE_NAME
+from fedbus.data.wording import some_of
 
 _CLASS_NAMES = ("id2label", "label2id", "label_names")
 """Entries of a configuration with the class names. Models of timm have a list."""

@@ -10,7 +10,7 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.declared_model import Model, Text
 from fedbus.artifacts.sources.hub import card_licence, config_of, load_pretrained, tokenizer_file
-from fedbus.data.texts import BYTES, open_tokenizer
+from fedbus.data.tokens import BYTES, open_tokenizer
 
 MAX_CLASSES = 10_000
 """Largest vocabulary, in tokens. At every position of a text, a model returns one value per token of the vocabulary.

@@ -29,7 +29,7 @@ from fedbus.artifacts.model_specs import QuantitySpec
 from fedbus.artifacts.sources.declared_model import UNNAMED, Images, Model, Text, Vectors, declared_input, with_labels
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import ExampleFormat
-from fedbus.data.files import some_of
+from fedbus.data.wording import some_of
 
 _EXAMPLE = "def model(): return fedbus.Model(torch.nn.Linear(784, 10), fedbus.Vectors(784), classes=10)"
 _OPTIONAL = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)

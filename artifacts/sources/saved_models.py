@@ -18,8 +18,8 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.exported.pretrained import ADAPTER_CONFIG, CARD, CONFIG, PROCESSOR
 from fedbus.artifacts.sources.hub import CHECKPOINT, check_exists, json_file, loading, optional_file, tokenizer_file
 from fedbus.bus.process.files import sha256_of
-from fedbus.data.files import some_of
-from fedbus.data.texts import TOKENIZER_NAME
+from fedbus.data.tokens import TOKENIZER_NAME
+from fedbus.data.wording import some_of
 
 _FUNCTION = "write a function that {}, and returns it as a fedbus.Model; pass it as --model FILE.py:FUNCTION"
 _LAYERS = _FUNCTION.format("creates the same layers in PyTorch, copies the weights into them")

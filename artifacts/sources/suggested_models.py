@@ -15,10 +15,10 @@ from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
 from fedbus.data.dataset import DatasetManifest
-from fedbus.data.image_sides import sides
-from fedbus.data.tables.infer import width_of
+from fedbus.data.image_format import sides
+from fedbus.data.tables.columns import width_of
 from fedbus.data.tables.schema import CategoryColumn
-from fedbus.data.texts import BYTES
+from fedbus.data.tokens import BYTES
 
 HIDDEN = 128
 """Width of the hidden layer of a model of vectors."""

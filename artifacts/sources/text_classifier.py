@@ -26,8 +26,7 @@ from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.sources.hub import card_licence, config_of, load_pretrained, loading, tokenizer_file
 from fedbus.artifacts.sources.image_classifier import classes_of, has_classes, saved_names, sort_head
 from fedbus.data.class_names import bounded, make_unique
-from fedbus.data.labelled_texts import MAX_TOKENS
-from fedbus.data.texts import BYTES, PADDING, TOKENIZER_NAME, Tokenizer, open_tokenizer
+from fedbus.data.tokens import BYTES, MAX_TOKENS, PADDING, TOKENIZER_NAME, Tokenizer, open_tokenizer
 
 _CLASSIFIER = "ForSequenceClassification"
 """End of the names of architectures that have a classification head."""

@@ -25,7 +25,7 @@ from benchmarks.peers.table import OURS, SIMULATED, disagreement, ratios, result
 from benchmarks.peers.task import Rounds
 from benchmarks.peers.workloads import WORKLOADS, Workload, prepare
 from fedbus.data.errors import SourceMissingError
-from fedbus.data.fashion_mnist_source import load_split
+from fedbus.data.fashion_mnist import load_split
 
 # Timeout of one run of one framework, in seconds.
 DEADLINE_S = 1800.0

@@ -15,7 +15,7 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model
 from fedbus.data.dataset import MANIFEST_NAME, DatasetManifest, ImageEntry, write_dataset
-from fedbus.data.fashion_mnist_source import CLASSES, load_split
+from fedbus.data.fashion_mnist import CLASSES, load_split
 from fedbus.data.image_format import ImageFormat
 
 # Number of held-out images.

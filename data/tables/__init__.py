@@ -1,1 +1,1 @@
-"""Tables: read them from files, find out what their columns contain, and convert their rows into examples."""
+"""Tables in memory: find out what their columns contain, describe them in a schema, and encode their rows."""

@@ -12,22 +12,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
-from fedbus.data.files import some_of
-from fedbus.data.tables.content import Content
-from fedbus.data.tables.dialect import is_value
-from fedbus.data.tables.marks import (
-    count_of,
-    folded,
-    is_gap,
-    plain,
-    plain_label,
-    quoted,
-    short,
-    summarised,
-    without_stop,
-)
+from fedbus.data.tables.content import Content, is_id, is_row_number, may_be_id, may_be_time
+from fedbus.data.tables.marks import folded, is_gap, is_value, plain, plain_label, without_stop
 from fedbus.data.tables.table import as_text
-from fedbus.data.tables.usefulness import is_id, is_row_number, may_be_id, may_be_time
+from fedbus.data.wording import count_of, quoted, short, some_of, summarised
 
 LabelMarks = Literal["class", "gap"]
 LABELS = ("label", "labels", "class", "target", "y")

@@ -1,16 +1,11 @@
-"""Words and signs with a fixed meaning in tables: gaps, yes and no. Also how messages quote a cell."""
+"""Recognise gaps, yes and no, and values in the cells of a table, and compare the spellings of words."""
 
 from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Sequence
-from typing import Any
 
-SHOWN = 40
-"""Maximum characters of a cell in a message. A cell may have a whole text."""
-_FEW_NOTES = 3
-"""Largest number of notes of one kind that are not summarised."""
+_VALUE = re.compile(r"[-+−(]?\s*[€$£¥]?\s*\.?\d[\d\s.,'’:/eE+-]*[%€$£¥]?\)?(?:\s*(?:EUR|USD|GBP|CHF|[AaPp][Mm]))?")
 
 
 def _words(text: str) -> frozenset[str]:
@@ -76,21 +71,6 @@ def is_index(name: str) -> bool:
     return re.fullmatch(r"Unnamed: \d+|__index_level_\d+__", name) is not None
 
 
-def short(text: str) -> str:
-    """Return the beginning of a text for a message."""
-    return text if len(text) <= SHOWN else f"{text[: SHOWN - 1]}…"
-
-
-def quoted(cell: Any) -> str:
-    """Return the beginning of a cell in quotes, for a message."""
-    return repr(short(str(cell)))
-
-
-def summarised(notes: Sequence[str], summary: str) -> list[str]:
-    """Return a few notes of one kind as they are, and many as one. `summary` follows their number."""
-    return [*notes] if len(notes) <= _FEW_NOTES else [f"{len(notes):,} {summary}; for example, {notes[0]}"]
-
-
-def count_of(number: int, thing: str) -> str:
-    """Return a number of things for a message, such as "1 row" or "3,000 rows"."""
-    return f"{number:,} {thing}{'' if number == 1 else 's'}"
+def is_value(cell: str) -> bool:
+    """Return whether a cell looks like a number, an amount, a date or a time in any notation."""
+    return _VALUE.fullmatch(cell.strip()) is not None

@@ -1,4 +1,7 @@
-"""Settle once for a whole table how it writes numbers and dates, and convert its cells accordingly."""
+"""Read numbers, dates and amounts with a unit, such as `80 MB`, in the notations that people and programs use.
+
+The decimal sign and the order of day and month are settled once for a whole table.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +14,41 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
-from fedbus.data.tables.cells import Cells
-from fedbus.data.tables.dates import find_day_first
-from fedbus.data.tables.marks import quoted
-from fedbus.data.tables.table import Table
-from fedbus.data.tables.units import without_unit
+from fedbus.data.tables.marks import NONE
+from fedbus.data.tables.table import Cells, Table
+from fedbus.data.wording import quoted
 
 Decimal = Literal[".", ","]
 _PROOFS = 100
 """Number of cells that show a decimal sign after which a column is settled. A few may be misspelt."""
 _CURRENCY = r"(?:[€$£¥]|EUR|USD|GBP|CHF)"
 _BLANKS = " \u00a0\u2009\u202f"
+_AMBIGUOUS = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
+"""A number that may have a decimal sign, or one between thousands."""
+DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
+"""Values of the option that settles the order of day and month."""
+_DATE = re.compile(
+    r"(?P<first>\d{1,4}|[A-Za-z]{3,9})(?P<sign>[-/.]|\.? )(?P<second>\d{1,2}|[A-Za-z]{3,9})(?P<next>[-/.]|,? )"
+    r"(?P<third>\d{2,4})(?P<time>(?:T|,? )\d.*)?"
+)
+_MONTH = re.compile(r"\d{4}-\d{2}")
+_TIME = re.compile(
+    r"(?P<gap>T|,? )\d{1,2}:\d{2}(?P<seconds>:\d{2})?(?P<fraction>\.\d+)?(?P<half> ?[AaPp][Mm])?"
+    r"(?P<zone> ?(?:Z|[-+]\d{2}:?\d{2}))?"
+)
+_FORMATS = 5
+"""Maximum number of notations of dates in a column. Files that were edited by hand have some."""
+_MOST = 5
+"""Maximum number of units in a column. With more of them, the cells are codes such as the seats 12A and 14F."""
+_AMOUNT = re.compile(
+    # Words before a number often name a thing, as in "room 5", so only currencies count as units there.
+    r"(?P<currency>[A-Z]{1,3}\$|[₹₩₺₽₪฿₫]|"
+    r"(?:AUD|CAD|CNY|CZK|DKK|HUF|INR|JPY|MXN|NOK|NZD|PLN|SEK|SGD|ZAR|Rs\.?)(?=[ \d]))?"
+    r"\s*[-+−]?(?!0\d)[.,]?\d(?:[\d.,'’ \u00a0\u2009\u202f]*\d)?(?:[eE][-+]?\d+)?\s*"
+    # Not a unit: the end of 1st or 5e3, and currencies that numbers can have anyway.
+    r"(?P<unit>(?!(?:st|nd|rd|th|[eE]\d+|EUR|USD|GBP|CHF)$)"
+    r"(?:[^\W\d_]|°)[^\s\d]*\d?(?:/\S+)?(?: [^\W\d_][^\s\d]*){0,3})?"
+)
 
 
 class Notation(NamedTuple):
@@ -44,8 +71,6 @@ def _number(decimal: str, thousands: str) -> re.Pattern[str]:
 
 
 _NUMBERS: dict[Decimal, re.Pattern[str]] = {".": _number(".", ","), ",": _number(",", ".")}
-_AMBIGUOUS = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
-"""A number that may have a decimal sign, or one between thousands."""
 
 
 def _signed(text: str, *, whole: bool = False) -> str:
@@ -169,3 +194,142 @@ def _question(message: str) -> QuestionError:
     return QuestionError(
         message, hint="add --decimal . or --decimal , to the command", option="decimal", choices=(".", ",")
     )
+
+
+def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
+    """Return dates as days since 1970, with the time as a fraction, float64 [n]. Other cells are NaN."""
+    import pandas
+
+    days = np.full(len(values), np.nan)
+    texts = pandas.Series([value if isinstance(value, str) else None for value in values], dtype=object)
+    left = np.flatnonzero(texts.notna())
+    for _ in range(_FORMATS):
+        format_ = next(filter(None, (_format(texts[index], day_first) for index in left[:_FORMATS].tolist())), None)
+        if format_ is None:
+            break
+        found = pandas.to_datetime(texts[left], format=format_, errors="coerce", utc=True)
+        days[left] = (found - pandas.Timestamp(0, tz="UTC")) / pandas.Timedelta(days=1)
+        left = left[np.isnan(days[left])]
+    return days
+
+
+def is_date(text: str) -> bool:
+    """Return whether a text is written like a date, with or without a time."""
+    return _format(text, day_first=False) is not None
+
+
+def days_as_dates(days: NDArray[np.float64]) -> NDArray[np.datetime64]:
+    """Return days since 1970 as datetime64 [n], with NaT for NaN."""
+    microseconds = np.where(np.isnan(days), 0, np.rint(days * 86_400e6)).astype("datetime64[us]")
+    microseconds[np.isnan(days)] = "NaT"
+    return microseconds
+
+
+def find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool:
+    """Return whether the day comes first in dates such as 13/05/2024.
+
+    `usual` decides if no date shows it. Without it, raise QuestionError if there are such dates.
+    """
+    doubt = None
+    for name, cells in columns.items():
+        for value in cells.values:
+            match = _DATE.fullmatch(value) if isinstance(value, str) else None
+            if match is None:
+                # Most columns have no dates, which the first cell shows.
+                break
+            if match["sign"] not in "-/" or not (match["first"] + match["second"]).isdigit() or len(match["first"]) > 2:
+                break
+            first, second = int(match["first"]), int(match["second"])
+            if max(first, second) > 12:
+                return first > 12
+            doubt = doubt or (name, value)
+    if doubt is None or usual is not None:
+        return bool(usual)
+    raise QuestionError(
+        f"{doubt[0]} has {quoted(doubt[1])}, and no date of the table shows whether the day or the month comes first",
+        hint=f"add --dates {DAY_FIRST} or --dates {MONTH_FIRST} to the command",
+        option="dates",
+        choices=(DAY_FIRST, MONTH_FIRST),
+    )
+
+
+def _format(text: str, day_first: bool) -> str | None:
+    """Return the notation of a date for `strptime`, or None for other text."""
+    if _MONTH.fullmatch(text):
+        return "%Y-%m"
+    match = _DATE.fullmatch(text)
+    if match is None:
+        return None
+    first, second, third = match["first"], match["second"], match["third"]
+    year = "%Y" if len(third) == 4 else "%y"
+    if len(first) == 4 and first.isdigit():
+        parts = "%Y", "%m", "%d"
+    elif first.isalpha():
+        parts = "%b" if len(first) == 3 else "%B", "%d", year
+    elif second.isalpha():
+        parts = "%d", "%b" if len(second) == 3 else "%B", year
+    elif day_first or match["sign"] == ".":
+        parts = "%d", "%m", year
+    else:
+        parts = "%m", "%d", year
+    time = _time_format(match["time"]) if match["time"] else ""
+    return None if time is None else f"{parts[0]}{match['sign']}{parts[1]}{match['next']}{parts[2]}{time}"
+
+
+def _time_format(text: str) -> str | None:
+    match = _TIME.fullmatch(text)
+    if match is None:
+        return None
+    half = match["half"] or ""
+    clock = ("%I:%M" if half else "%H:%M") + (":%S" if match["seconds"] else "") + (".%f" if match["fraction"] else "")
+    zone = match["zone"] or ""
+    return (
+        match["gap"]
+        + clock
+        + half[:-2]
+        + ("%p" if half else "")
+        + zone[: len(zone) - len(zone.lstrip())]
+        + ("%z" if zone else "")
+    )
+
+
+def has_unit(text: str) -> bool:
+    """Return whether a text is a number with a unit."""
+    return _unit_of(text) != ""
+
+
+def _unit_of(text: str) -> str:
+    match = _AMOUNT.fullmatch(text)
+    # A number has its unit either before or behind it.
+    return "" if match is None or bool(match["currency"]) == bool(match["unit"]) else match["currency"] or match["unit"]
+
+
+def units_in(cells: Cells) -> tuple[str, ...]:
+    """Return the units of a column, or none if a cell has anything else than a number with a unit."""
+    units: set[str] = set()
+    for value in cells.values:
+        if isinstance(value, str) and value.lower() in NONE:
+            continue
+        units.add(_unit_of(value) if isinstance(value, str) else "")
+        if "" in units or len(units) > _MOST:
+            return ()
+    return tuple(sorted(units))
+
+
+def without_unit(cells: Cells, unit: str | None = None) -> Cells:
+    """Return the cells without a unit before or behind their numbers: `unit`, or else the only one of the column.
+
+    Cells with other units stay as they are.
+    """
+    if unit is None:
+        units = units_in(cells)
+        unit = units[0] if len(units) == 1 else ""
+    if not unit:
+        return cells
+    return Cells([_bare(value, unit) for value in cells.values], cells.codes, unit)
+
+
+def _bare(value: object, unit: str) -> object:
+    if not isinstance(value, str) or value.lower() in NONE:
+        return value
+    return value.removeprefix(unit).removesuffix(unit).strip()

@@ -7,12 +7,11 @@ model. So equal cells always become equal numbers.
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Literal, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from fedbus.bus.schemas.values import ClassName, Frozen
-from fedbus.data.standardisation import Scaling
 
 MAX_CATEGORIES = 50
 """Largest number of categories of a column. Each becomes a value of the example; rarer ones share the value "other"."""
@@ -21,10 +20,25 @@ OTHER = "other"
 
 If a category has this name itself, the value is called "any other".
 """
-
-
 Unit = Annotated[str, Field(exclude_if=lambda unit: not unit)]
 """The unit in the cells of a column of numbers, or an empty text if they have none."""
+
+
+class Scaling(Frozen):
+    """Mean and standard deviation of each value of a vector. A standardised value is (value - mean) / deviation.
+
+    `columns` has the names of the values, if known.
+    """
+
+    mean: tuple[float, ...]
+    deviation: tuple[Annotated[float, Field(gt=0)], ...]
+    columns: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
+
+    @model_validator(mode="after")
+    def _has_equal_lengths(self) -> Self:
+        if len(self.mean) != len(self.deviation) or (self.columns and len(self.columns) != len(self.mean)):
+            raise ValueError("mean, deviation and columns have different lengths")
+        return self
 
 
 class NumberColumn(Frozen):

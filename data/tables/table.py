@@ -1,4 +1,4 @@
-"""A table as a reader returns it: named columns, before anything is known about their meaning."""
+"""A table as a reader or a data frame gives it: named columns, before anything is known about their meaning."""
 
 from __future__ import annotations
 
@@ -8,18 +8,87 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime
+from functools import cached_property
+from itertools import compress
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
-from fedbus.data.files import some_of
-from fedbus.data.tables.cells import Cells, distinct_cells
-from fedbus.data.tables.marks import folded, short
+from fedbus.data.tables.marks import GAPS, folded, plain
+from fedbus.data.wording import short, some_of
 
 _SIMILAR = 0.6
 """Smallest similarity of a misspelt name to that of a column, so that one letter of three may differ."""
+
+
+@dataclass(frozen=True)
+class Cells:
+    """The cells of a column.
+
+    Attributes:
+        values: the distinct cells, without gaps. Texts have no blanks around them.
+        codes: index of the cell of each row in `values`, int64 [n]; -1 for a gap.
+        unit: the unit that was removed from all cells.
+    """
+
+    values: Sequence[Any]
+    codes: NDArray[np.int64]
+    unit: str = ""
+
+    @cached_property
+    def counts(self) -> NDArray[np.int64]:
+        """Number of rows of each distinct cell."""
+        return np.bincount(self.codes[self.codes >= 0], minlength=len(self.values))
+
+    @property
+    def filled(self) -> int:
+        """Number of rows without a gap."""
+        return int(self.counts.sum())
+
+    def spread(self, numbers: NDArray[np.float64]) -> NDArray[np.float64]:
+        """Return the number of each row's cell, float64 [n], given those of `values`. Gaps are NaN."""
+        return np.append(numbers, np.nan)[self.codes]
+
+    def first_row(self, value: int) -> int:
+        """Return the first row that has the cell with this index in `values`."""
+        return int(np.argmax(self.codes == value))
+
+    def without(self, gaps: frozenset[str]) -> Cells:
+        """Return the cells with further words, in lower case, that mean a gap."""
+        # Most cells of long columns are numbers, which the first character shows.
+        starts = {word[:1] for word in gaps} | {word[:1].upper() for word in gaps}
+        found = [
+            index
+            for index, value in enumerate(self.values)
+            if isinstance(value, str) and value[:1] in starts and value.lower() in gaps
+        ]
+        if not found:
+            return self
+        kept = np.ones(len(self.values), bool)
+        kept[found] = False
+        # The code of gaps is -1, which chooses the last element.
+        codes = np.append(np.where(kept, np.cumsum(kept) - 1, -1), -1)
+        return Cells(list(compress(self.values, kept)), codes[self.codes], self.unit)
+
+
+def distinct_cells(column: NDArray[Any]) -> Cells:
+    """Return the distinct cells of a column [n]."""
+    import pandas
+
+    try:
+        codes, found = pandas.factorize(column)
+    except TypeError:
+        # Lists and objects of JSON have no hash.
+        codes, found = pandas.factorize(np.array([None if cell is None else str(cell) for cell in column], object))
+    values = found.tolist()
+    stripped = [plain(value) if isinstance(value, str) else value for value in values]
+    if stripped != values:
+        index: dict[Any, int] = {}
+        merged = [index.setdefault(value, len(index)) for value in stripped]
+        codes, stripped = np.array([*merged, -1], np.int64)[codes], list(index)
+    return Cells(stripped, codes).without(GAPS)
 
 
 @dataclass(frozen=True)
@@ -209,3 +278,24 @@ def as_text(value: Any) -> str | None:
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     return value.decode("utf-8", "backslashreplace") if isinstance(value, bytes) else str(value)
+
+
+def table_of_frame(frame: Any, name: str = "the data frame") -> Table:
+    """Return the columns of a data frame. `name` is used in messages. Raise TableError if two have the same name."""
+    names = [str(column) for column in frame.columns]
+    if repeated := sorted({column for column in names if names.count(column) > 1}):
+        raise TableError(f"{name} has several columns named {some_of(repeated)}", hint="rename them")
+    return Table(name, {str(column): _frame_column(frame[column]) for column in frame.columns})
+
+
+def _frame_column(series: Any) -> NDArray[Any]:
+    # Dates with a time zone would be Python objects.
+    has_zone = getattr(series.dtype, "tz", None) is not None
+    values: NDArray[Any] = series.to_numpy("datetime64[us]") if has_zone else series.to_numpy()
+    if values.dtype.kind in "iufb":
+        return values
+    if values.dtype.kind == "M":
+        return values.astype("datetime64[us]")
+    # A column of pandas may have several kinds of gaps. Those of polars are None already.
+    missing = series.isna() if hasattr(series, "isna") else series.is_null()
+    return as_column([None if gap else cell for cell, gap in zip(series.to_list(), missing, strict=True)])

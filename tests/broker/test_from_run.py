@@ -15,7 +15,7 @@ from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.run_control.run_lookup import BEST
 from fedbus.agents.runtime.run_control.run_setup import DataForModel, DataMismatchError
 from fedbus.bus.client import Bus
-from fedbus.data.standardisation import Scaling
+from fedbus.data.tables.schema import Scaling
 from tests.broker.test_model_export import evaluate, started
 
 

@@ -20,7 +20,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import DatasetError
-from fedbus.data.texts import BYTES
+from fedbus.data.tokens import BYTES
 from fedbus.data.user_dataset import decode_examples
 from tests.builders import config
 

@@ -11,8 +11,8 @@ import pytest
 from PIL import Image, ImageDraw
 from playwright.async_api import Browser
 
-from fedbus.data.image_files import Resizing, read_image
-from fedbus.data.image_format import ImageFormat
+from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.images.decoding import read_image
 from tests.browser.conftest import serve
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")

@@ -49,14 +49,14 @@ from fedbus.bus.schemas.envelope import new_event, parse_event
 from fedbus.bus.schemas.subjects import event_subject, parse_event_subject
 from fedbus.data.class_names import read_class_names
 from fedbus.data.dataset import load_dataset
-from fedbus.data.idx import read_idx
-from fedbus.data.image_files import Resizing, open_upright, read_image
-from fedbus.data.image_format import ImageFormat
-from fedbus.data.json_files import import_sources
-from fedbus.data.source_options import SourceOptions
+from fedbus.data.formats.mnist import read_idx
+from fedbus.data.formats.table_files import read_table
+from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.images.decoding import open_upright, read_image
+from fedbus.data.images.json_files import import_sources
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.table_rows import vectors_of
 from fedbus.data.splits import Splitter
-from fedbus.data.table_examples import vectors_of
-from fedbus.data.tables.files import read_table
 from fedbus.data.tables.table import Table
 from fedbus.data.user_dataset import decode_examples, encode_examples
 from tests.builders import ANY_REF, config

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tokenizers import Tokenizer, models, normalizers, pre_tokenizers, processors
 
-from fedbus.data.texts import open_tokenizer
+from fedbus.data.tokens import open_tokenizer
 
 LENGTH = 12
 """Tokens of a text. Some of the texts are longer."""

@@ -15,8 +15,7 @@ from pydantic import Field, StringConstraints, field_validator
 
 from fedbus.bus.schemas.payload import BULK
 from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin
-from fedbus.data.standardisation import Scaling
-from fedbus.data.tables.schema import TableSchema
+from fedbus.data.tables.schema import Scaling, TableSchema
 
 PartitionName = Annotated[str, Field(max_length=128)]
 """Name of the method that partitioned a dataset's examples across users."""

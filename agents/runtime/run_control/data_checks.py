@@ -10,9 +10,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import Dataset
-from fedbus.data.files import some_of
 from fedbus.data.splits import BY_CHANCE
-from fedbus.data.tables.marks import short
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
@@ -22,6 +20,7 @@ from fedbus.data.tables.schema import (
     TableSchema,
     YesNoColumn,
 )
+from fedbus.data.wording import short, some_of
 
 _NAMED = 3
 """Maximum number of classes, categories or columns that an error message lists. ImageNet has a thousand classes."""

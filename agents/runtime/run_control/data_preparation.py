@@ -10,26 +10,24 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.image_format import is_larger, oblong_format, photo_format
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
 from fedbus.artifacts.model_input import form_of, model_input
 from fedbus.bus.process.files import temporary_folder
-from fedbus.data.archives import is_archive, unpack
 from fedbus.data.class_names import unknown_classes
 from fedbus.data.dataset import HELD_OUT, USERS, DatasetManifest, remove_dataset
-from fedbus.data.earlier import Earlier, read_earlier
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples, standardise, write_examples
-from fedbus.data.files import some_of
-from fedbus.data.image_files import Resizing, read_image
-from fedbus.data.image_format import ImageFormat
-from fedbus.data.prepare import ImageSource, Target, labelled_as, prepare
-from fedbus.data.source_options import Note, SourceOptions
-from fedbus.data.sources import examples_of, read_sources
+from fedbus.data.formats.archives import is_archive, unpack
+from fedbus.data.formats.text_files import Texts
+from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.images.decoding import read_image
+from fedbus.data.images.writing import ImageSource, Target, is_larger, labelled_as, oblong_format, photo_format, prepare
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.sources import Earlier, examples_of, read_earlier, read_sources
+from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.splits import Splitter, note_common_users
-from fedbus.data.table_examples import LabelledTexts
 from fedbus.data.tables.table import Table
-from fedbus.data.texts import Texts
+from fedbus.data.wording import Note, some_of
 
 LARGE = 10
 """Values of this size slow training down. Standardised ones are rarely larger."""

@@ -14,9 +14,8 @@ from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict
 
 from fedbus.data.dataset import Dataset, DatasetManifest, SkippedEntry
-from fedbus.data.image_sides import Size, as_size
-from fedbus.data.standardisation import Scaling
-from fedbus.data.tables.encode import positions_of
+from fedbus.data.image_format import Size, as_size
+from fedbus.data.tables.columns import positions_of
 from fedbus.data.tables.schema import (
     OTHER,
     CategoryColumn,
@@ -25,9 +24,10 @@ from fedbus.data.tables.schema import (
     LeftOutColumn,
     NumberColumn,
     QuantityLabel,
+    Scaling,
     YesNoColumn,
 )
-from fedbus.data.texts import BYTES, PADDING
+from fedbus.data.tokens import BYTES, PADDING
 
 SHOWN_CLASSES, SHOWN_COLUMNS, SHOWN_SKIPPED = 100, 500, 50
 """Maximum numbers of entries in a summary. More than that is unreadable and would make the summary large."""

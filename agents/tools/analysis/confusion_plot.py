@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.tools.analysis.report.build import Confusion
 from fedbus.agents.tools.analysis.report.text import most_frequent, shown_name
-from fedbus.data.plot_text import drawable, without_glyph_warnings
+from fedbus.data.plots import drawable, without_glyph_warnings
 
 INK = "#1f2733"
 _STYLE: dict[Any, Any] = {

@@ -41,8 +41,7 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output, sha256_of, temporary_folder, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import SCHEMA_NAME
-from fedbus.data.standardisation import Scaling
-from fedbus.data.tables.schema import TableSchema, schema_file
+from fedbus.data.tables.schema import Scaling, TableSchema, schema_file
 
 INFERENCE, PARAMETERS = "inference.onnx", "parameters.f32"
 ABOUT = "Trained by federated learning:"

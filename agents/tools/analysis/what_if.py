@@ -38,7 +38,7 @@ from fedbus.agents.tools.analysis.tables import ResultTable
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.data.files import some_of
+from fedbus.data.wording import some_of
 
 Model = NDArray[np.float32]
 """Trainable parameters, float32 [n]."""

@@ -20,7 +20,7 @@ from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.scores import common_metric
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.bus.process.files import temporary_folder
-from fedbus.data.files import some_of
+from fedbus.data.wording import some_of
 
 
 @with_settings(without=["sources.sites"])

@@ -15,10 +15,10 @@ from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import SHOWN, print_line
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.bus.process.files import check_output, write_atomically
-from fedbus.data import json_files
-from fedbus.data.class_counts import counts_table, draw_counts
 from fedbus.data.dataset import load_dataset
+from fedbus.data.images import json_files
 from fedbus.data.partition import SCHEMES, class_counts, partition
+from fedbus.data.plots import counts_table, draw_counts
 
 app = typer.Typer(cls=AliasGroup, help="Prepare, inspect and convert datasets.", no_args_is_help=True)
 app.command(cls=AliasCommand)(data_prepare.prepare)
@@ -45,7 +45,7 @@ def duplicates(
     ] = False,
 ) -> None:
     """Find exact and near duplicates among the images of one or more folders."""
-    from fedbus.data.duplicates import find_duplicates, move_duplicates
+    from fedbus.data.images.duplicates import find_duplicates, move_duplicates
 
     if out is not None:
         check_output(out, r'\{\s*"distance": \d+,\s*"compared":')

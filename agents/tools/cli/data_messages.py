@@ -14,9 +14,9 @@ from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import busy_with, progress_bar
 from fedbus.data.dataset import USERS, DatasetManifest
-from fedbus.data.files import printable, some_of
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.tables.schema import QuantityLabel
+from fedbus.data.wording import printable, some_of
 
 SHOWN = 10
 """Maximum number of names or skipped files that a message lists."""

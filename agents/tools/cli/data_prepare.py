@@ -10,7 +10,6 @@ import typer
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data, prepare_sources, write_parts
-from fedbus.agents.runtime.run_control.image_format import PHOTO_SIZE
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import (
     print_line,
@@ -21,13 +20,13 @@ from fedbus.agents.tools.cli.data_messages import (
 )
 from fedbus.agents.tools.cli.settings import SampleSettings
 from fedbus.artifacts.model_input import model_input
-from fedbus.data import json_files
 from fedbus.data.dataset import HELD_OUT, USERS
-from fedbus.data.fashion_mnist_source import DEFAULT_SOURCE
+from fedbus.data.fashion_mnist import DEFAULT_SOURCE
+from fedbus.data.images import json_files
+from fedbus.data.images.writing import PHOTO_SIZE
+from fedbus.data.preparing.options import TOKENS, Dates, Gaps, Predict, ReadAs, SourceOptions
 from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
-from fedbus.data.source_options import Dates, Gaps, Predict, ReadAs, SourceOptions, Split
-from fedbus.data.sources import TOKENS
-from fedbus.data.splits import MIN_USERS
+from fedbus.data.splits import MIN_USERS, Split
 from fedbus.data.tables.label import LabelMarks
 from fedbus.data.tables.notation import Decimal
 

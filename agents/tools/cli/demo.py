@@ -56,7 +56,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.errors import PreparationError
-from fedbus.data.files import size_text
+from fedbus.data.wording import size_text
 
 NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
 """This message names no command, because other commands do not find the gateway of a demo."""

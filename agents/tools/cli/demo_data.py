@@ -26,8 +26,8 @@ from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.data.dataset import HELD_OUT, JOURNAL_NAME, MANIFEST_NAME, USERS, load_dataset
 from fedbus.data.errors import PreparationError
-from fedbus.data.image_files import image_suffixes
-from fedbus.data.prepare import folder_sources
+from fedbus.data.images.decoding import image_suffixes
+from fedbus.data.preparing.class_folders import folder_sources
 
 
 def is_prepared(data: Path) -> bool:

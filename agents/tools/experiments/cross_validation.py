@@ -22,8 +22,8 @@ from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples, standardise
-from fedbus.data.files import some_of
 from fedbus.data.splits import Counts, Owner, counts_of, folds_of, total_of
+from fedbus.data.wording import some_of
 
 DEFAULT_FOLDS = 5
 EACH_USER = "users"

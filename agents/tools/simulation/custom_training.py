@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, RunData, TrainedUpdate, Vector, checked
 from fedbus.bus.errors import FedbusError
-from fedbus.data.files import some_of
+from fedbus.data.wording import some_of
 
 
 class TrainingFunctionError(FedbusError):

@@ -22,14 +22,14 @@ from numpy.typing import NDArray
 from fedbus.agents.tools.simulation.devices import DAY_S, FleetError
 from fedbus.agents.tools.simulation.traces import Periods, Trace, merged_periods
 from fedbus.bus.errors import FedbusError
-from fedbus.data.encodings import read_text
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.files import some_of
+from fedbus.data.file_access import read_text
+from fedbus.data.formats.table_files import MAX_BYTES, read_table
 from fedbus.data.tables.content import Content, read_as
-from fedbus.data.tables.files import MAX_BYTES, read_table
 from fedbus.data.tables.marks import plain
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.table import Table, as_column
+from fedbus.data.wording import some_of
 
 Property = Literal["name", "speed", "time", "download", "upload", "network", "from", "to", "repeat"]
 

@@ -1,4 +1,4 @@
-/** Convert the cells of a row into the values of an example. Mirrors data/tables/encode.py. */
+/** Convert the cells of a row into the values of an example. Mirrors data/tables/columns.py. */
 import { GAPS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/safetensors';
 import { daysOf, MS_PER_DAY, type Notation, numberOf, PLAIN, timeOf, withoutUnit } from './notation';

@@ -1,4 +1,4 @@
-/** Convert texts to classify into token ids. Mirrors data/texts.py. */
+/** Convert texts to classify into token ids. Mirrors data/tokens.py. */
 import { PADDING } from '../schemas/generated/constants';
 import type { Rows } from '../training/safetensors';
 

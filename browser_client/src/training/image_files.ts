@@ -1,4 +1,4 @@
-/** Convert image files into the images that a model takes, as data/image_files.py does. */
+/** Convert image files into the images that a model takes, as data/images/decoding.py does. */
 import type { Resizing } from '../schemas/generated/manifest';
 import type { Images } from './safetensors';
 
@@ -11,7 +11,7 @@ export interface Target {
 }
 
 /**
- * Convert image files as `fedbus data prepare` does (data/image_files.py). A model is less accurate on images that were
+ * Convert image files as `fedbus data prepare` does (data/images/decoding.py). A model is less accurate on images that were
  * resized in another way. With `onBlack`, images with a light edge are inverted.
  */
 export async function toImages(files: readonly Blob[], target: Target, onBlack: boolean): Promise<Images> {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { textOf, wordFor } from '../../src/schemas/tokens';
 
-/** Return tokens with the names of the byte tokenizer in data/texts.py. */
+/** Return tokens with the names of the byte tokenizer in data/tokens.py. */
 const tokensOf = (text: string): string[] =>
   [...new TextEncoder().encode(text)].map((byte) =>
     byte > 0x20 && byte < 0x7f ? String.fromCharCode(byte) : `\\x${byte.toString(16).padStart(2, '0')}`,

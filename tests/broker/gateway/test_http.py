@@ -19,8 +19,7 @@ from fedbus.agents.gateway.service import running_gateway
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import HostUnusableError, PortTakenError
 from fedbus.bus.objects.bucket import meta_subject
-from fedbus.data.standardisation import Scaling
-from fedbus.data.tables.schema import ClassLabel, TableSchema
+from fedbus.data.tables.schema import ClassLabel, Scaling, TableSchema
 from fedbus.data.user_dataset import encode_examples
 from tests.broker.gateway.conftest import (
     JOIN,

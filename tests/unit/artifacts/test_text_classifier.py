@@ -26,7 +26,7 @@ from fedbus.artifacts.options import BuildOptions, parse_mode
 from fedbus.artifacts.sources.declared_model import Model, Text
 from fedbus.artifacts.sources.text_classifier import is_text_classifier, load_text_classifier
 from fedbus.artifacts.weights import read_weights, whole_model
-from fedbus.data.texts import TOKENIZER_NAME, open_tokenizer
+from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
 
 WORDS = ("[PAD]", "[UNK]", "[CLS]", "[SEP]", "You", "have", "won", "Shall", "we", "meet", "a", "prize")
 SIZES = {"vocab_size": len(WORDS), "max_position_embeddings": 24}

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.data import archives
-from fedbus.data.archives import unpack
 from fedbus.data.errors import ArchiveError
+from fedbus.data.formats import archives
+from fedbus.data.formats.archives import unpack
 
 
 def packed(path: Path, files: dict[str, bytes], *, method: int = zipfile.ZIP_DEFLATED) -> Path:

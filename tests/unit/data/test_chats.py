@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.sources import read_source
-from fedbus.data.texts import read_texts
+from fedbus.data.formats.text_files import read_texts
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.sources import read_source
 
 SPOKEN = {"Ada": "Hello: you\nsecond line\nBye", "+49 170 12": "How do?"}
 

@@ -11,8 +11,7 @@ import pytest
 from fedbus.data import dataset as dataset_module
 from fedbus.data.dataset import UNLABELLED, DatasetManifest, ImageEntry, SkippedEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError, DatasetIntegrityError
-from fedbus.data.fashion_mnist import HELD_OUT, USERS, build
-from fedbus.data.fashion_mnist_source import CLASSES
+from fedbus.data.fashion_mnist import CLASSES, HELD_OUT, USERS, build
 from fedbus.data.image_format import ImageFormat
 
 HEADER = DatasetManifest(

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from PIL import Image, ImageEnhance
 
-from fedbus.data.duplicates import DuplicateReport, find_duplicates, move_duplicates
 from fedbus.data.errors import PreparationError
+from fedbus.data.images.duplicates import DuplicateReport, find_duplicates, move_duplicates
 from tests.unit.data.pictures import picture, save
 
 

@@ -10,12 +10,12 @@ import pytest
 from numpy.typing import NDArray
 from PIL import Image, ImageFile
 
-from fedbus.data import image_files
-from fedbus.data import prepare as prepare_module
 from fedbus.data.dataset import MANIFEST_NAME, load_dataset, read_manifest, write_manifest
-from fedbus.data.image_files import Resizing
-from fedbus.data.image_format import GreyRange, ImageFormat
-from fedbus.data.prepare import Target, folder_sources, prepare
+from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
+from fedbus.data.images import decoding as image_files
+from fedbus.data.images import writing as prepare_module
+from fedbus.data.images.writing import Target, prepare
+from fedbus.data.preparing.class_folders import folder_sources
 
 TARGET = Target(ImageFormat(size=64, channels=1), Resizing())
 PATTERN = np.linspace(0, 1, 64 * 64).reshape(64, 64)

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from fedbus.data.errors import IdxError, SourceMissingError
-from fedbus.data.fashion_mnist_source import load_split
-from fedbus.data.idx import read_idx
+from fedbus.data.fashion_mnist import load_split
+from fedbus.data.formats.mnist import read_idx
 
 HEADER = struct.pack(">BBBB2I", 0, 0, 8, 2, 2, 3)
 

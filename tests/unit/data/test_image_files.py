@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 from PIL import Image
 
 from fedbus.artifacts.model_input import model_input
-from fedbus.data import image_files
 from fedbus.data.errors import ImageFileError, PreparationError
-from fedbus.data.image_files import Resizing, image_suffixes, open_upright, read_image, read_levels
-from fedbus.data.image_format import ImageFormat
+from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.images import decoding as image_files
+from fedbus.data.images.decoding import image_suffixes, open_upright, read_image, read_levels
 from tests.unit.data.pictures import picture, save
 
 RGB = ImageFormat(size=16, channels=3)

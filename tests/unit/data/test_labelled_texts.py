@@ -11,8 +11,8 @@ from tokenizers import Tokenizer, models, pre_tokenizers, processors
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import TextError
 from fedbus.data.examples import with_classes, write_examples
-from fedbus.data.labelled_texts import MAX_BYTES, MAX_TOKENS, texts_to_classify, usual_length
-from fedbus.data.texts import PADDING, open_tokenizer
+from fedbus.data.preparing.text_examples import texts_to_classify
+from fedbus.data.tokens import MAX_BYTES, MAX_TOKENS, PADDING, open_tokenizer, usual_length
 
 WORDS = ("[PAD]", "[CLS]", "[SEP]", "[UNK]", "win", "a", "prize", "see", "you")
 

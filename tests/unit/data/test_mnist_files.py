@@ -9,8 +9,8 @@ import pytest
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import IdxError, PreparationError
-from fedbus.data.mnist_files import read_mnist
-from fedbus.data.source_options import SourceOptions
+from fedbus.data.formats.mnist import read_mnist
+from fedbus.data.preparing.options import SourceOptions
 
 
 def write(folder: Path, start: str, labels: list[int], *, ending: str = "-idx{}-ubyte.gz") -> Path:

@@ -7,13 +7,13 @@ import numpy as np
 import pytest
 
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.files import ListedPath, files_below
-from fedbus.data.image_files import Resizing
-from fedbus.data.image_format import ImageFormat
-from fedbus.data.named_images import file_column, named_images, table_of
-from fedbus.data.prepare import ImageSource, Target, folder_sources, prepare
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.sources import read_source
+from fedbus.data.file_access import ListedPath, files_below
+from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.images.writing import ImageSource, Target, prepare
+from fedbus.data.preparing.class_folders import folder_sources
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.sources import read_source
+from fedbus.data.preparing.table_images import file_column, named_images, table_of
 from fedbus.data.tables.table import Table
 from tests.unit.data.pictures import picture, save
 
@@ -118,7 +118,7 @@ def test_files_are_listed_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         listings.append(folder)
         return files_below(folder)
 
-    monkeypatch.setattr("fedbus.data.named_images.files_below", recorded)
+    monkeypatch.setattr("fedbus.data.preparing.table_images.files_below", recorded)
     assert len(named(folder, [f"{at}.png" for at in range(9)])) == 9
     assert listings == [folder]
 

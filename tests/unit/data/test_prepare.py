@@ -10,12 +10,13 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from fedbus.data import prepare as prepare_module
-from fedbus.data.dataset import load_dataset
+from fedbus.data.dataset import JOURNAL_NAME, load_dataset
 from fedbus.data.errors import DatasetError, PreparationError
-from fedbus.data.image_files import Resizing, read_image
-from fedbus.data.image_format import ImageFormat
-from fedbus.data.prepare import JOURNAL_NAME, ImageSource, Target, folder_sources, labelled_as, prepare
+from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.images import writing as prepare_module
+from fedbus.data.images.decoding import read_image
+from fedbus.data.images.writing import ImageSource, Target, labelled_as, prepare
+from fedbus.data.preparing.class_folders import folder_sources
 from tests.unit.data.pictures import picture, save
 
 TARGET = Target(ImageFormat(size=8, channels=3), Resizing())

@@ -17,10 +17,10 @@ from scipy.io import savemat
 
 import fedbus
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
-from fedbus.data import array_files
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, SourceMissingError, TableError
-from fedbus.data.source_options import SourceOptions
+from fedbus.data.formats import arrays as array_files
+from fedbus.data.preparing.options import SourceOptions
 from tests.unit.data.pictures import picture, save
 
 X = np.random.default_rng(0).integers(0, 256, (12, 32, 32, 3), dtype=np.uint8)

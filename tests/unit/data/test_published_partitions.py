@@ -4,8 +4,7 @@ import numpy as np
 import pytest
 
 from fedbus.data.errors import PartitionError
-from fedbus.data.partition import Partition, class_counts, dirichlet
-from fedbus.data.published_partitions import NIID_MINIMUM, hsu, label_quantity, niid_dirichlet
+from fedbus.data.partition import NIID_MINIMUM, Partition, class_counts, dirichlet, hsu, label_quantity, niid_dirichlet
 
 LABELS = np.random.default_rng(0).permutation(np.repeat(np.arange(10), 600))
 """As many classes as Fashion-MNIST, and a tenth of its examples."""
@@ -40,7 +39,7 @@ def test_niid_dirichlet_uses_all_examples_and_limits_the_sizes(alpha: float) -> 
 
 
 def test_niid_dirichlet_gives_up_if_the_minimum_is_hardly_possible(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fedbus.data.published_partitions._MAX_DRAWS", 20)
+    monkeypatch.setattr("fedbus.data.partition._MAX_DRAWS", 20)
     with pytest.raises(PartitionError, match="fewer than 10 examples"):
         niid_dirichlet(LABELS, 100, 10, alpha=0.5, seed=0)
     with pytest.raises(PartitionError, match="cannot be 9"):
@@ -73,7 +72,7 @@ def test_a_user_without_examples_is_an_error() -> None:
 
 
 def test_a_user_cannot_exceed_the_maximum(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fedbus.data.published_partitions.MAX_IMAGES_PER_USER", 500)
+    monkeypatch.setattr("fedbus.data.partition.MAX_IMAGES_PER_USER", 500)
     for found in (niid_dirichlet, label_quantity):
         with pytest.raises(PartitionError, match="the maximum is 500"):
-            found(LABELS, 10, 600, **({"alpha": 0.5} if found is niid_dirichlet else {"classes": 2}), seed=0)
+            found(LABELS, 10, 500, **({"alpha": 0.5} if found is niid_dirichlet else {"classes": 2}), seed=0)

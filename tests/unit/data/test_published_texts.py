@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from fedbus.data.errors import TableError
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.sources import examples_of, read_sources
-from fedbus.data.texts import BYTES
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.sources import examples_of, read_sources
+from fedbus.data.tokens import BYTES
 
 
 def written(folder, files):

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
-from fedbus.data.relabel import write_labels
+from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset, write_labels
 
 
 def test_examples_without_a_new_label_lose_theirs_or_are_removed(tmp_path: Path) -> None:

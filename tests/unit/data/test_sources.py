@@ -11,12 +11,12 @@ import numpy as np
 import pytest
 
 from fedbus.data.errors import PreparationError, SourceMissingError, TableError
-from fedbus.data.fashion_mnist_source import CLASSES
-from fedbus.data.prepare import ImageSource
+from fedbus.data.fashion_mnist import CLASSES
+from fedbus.data.images.writing import ImageSource
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.sources import examples_of, read_source, read_sources
+from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.samples import fashion_vectors, python_text
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.sources import examples_of, read_source, read_sources
-from fedbus.data.table_examples import LabelledTexts
 from tests.unit.data.pictures import picture, save
 
 SAVED = Path(__file__).parents[2] / "vectors" / "saved"

@@ -10,7 +10,7 @@ from fedbus.agents.runtime.run_control.data_defaults import users_in, without_he
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError
-from fedbus.data.source_options import SourceOptions
+from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.splits import Splitter, counts_of, folds_of
 from tests.unit.data.pictures import picture, save
 

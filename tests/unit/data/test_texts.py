@@ -10,7 +10,10 @@ from tokenizers import Tokenizer, models, pre_tokenizers
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, TextError
 from fedbus.data.examples import with_classes, write_examples
-from fedbus.data.texts import BYTES, hold_out_ends, is_text, open_tokenizer, read_texts, windows
+from fedbus.data.file_access import is_text
+from fedbus.data.formats.text_files import read_texts
+from fedbus.data.preparing.text_examples import hold_out_ends, windows
+from fedbus.data.tokens import BYTES, open_tokenizer
 
 PLAY = "A play\n\nROMEO:\nIs the day so young?\n\nBENVOLIO:\nBut new struck nine.\n\nROMEO:\nAy me!\n"
 

@@ -14,7 +14,7 @@ import pytest
 import fedbus
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.source_options import SourceOptions
+from fedbus.data.preparing.options import SourceOptions
 
 ROWS = 60
 

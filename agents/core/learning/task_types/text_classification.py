@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.task_type import DecodedDataset, TaskType
 from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec
 from fedbus.data.errors import UserDatasetError
-from fedbus.data.texts import PADDING
+from fedbus.data.tokens import PADDING
 from fedbus.data.user_dataset import decode_examples
 
 

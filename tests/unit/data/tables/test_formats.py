@@ -11,10 +11,10 @@ import numpy as np
 import polars
 import pytest
 
-from fedbus.data.array_files import read_arrays
 from fedbus.data.errors import SourceMissingError, TableError
 from fedbus.data.examples import Examples, write_examples
-from fedbus.data.tables.files import read_table
+from fedbus.data.formats.arrays import read_arrays
+from fedbus.data.formats.table_files import read_table
 from tests.unit.data.tables.prepared import prepared
 
 RECORDS = [{"age": 30, "town": "Ulm", "label": 0}, {"age": 41.5, "town": "Bern", "label": 1}]

@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 
 from fedbus.data.errors import QuestionError, TableError
+from fedbus.data.formats.table_files import has_table, read_table
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.files import has_table, read_table
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.table import Table
 

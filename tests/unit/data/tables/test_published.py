@@ -13,10 +13,11 @@ import pytest
 
 import fedbus
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.sources import read_source
-from fedbus.data.tables import sparse, text_tables
-from fedbus.data.tables.files import read_table
+from fedbus.data.formats import arff_libsvm as sparse
+from fedbus.data.formats import table_files as text_tables
+from fedbus.data.formats.table_files import read_table
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.sources import read_source
 from fedbus.data.tables.table import Table
 from tests.unit.data.tables.prepared import prepared
 

@@ -7,7 +7,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.broker.permissions import may_publish
 from fedbus.bus.schemas.payload import live_messages, payloads, roles
 from fedbus.bus.schemas.subjects import address, event_subject, parse_event_subject
-from fedbus.data.standardisation import Scaling
+from fedbus.data.tables.schema import Scaling
 from tests.builders import ANY_REF, subject_example
 
 ADDRESSES = {

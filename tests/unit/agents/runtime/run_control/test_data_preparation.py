@@ -15,7 +15,7 @@ from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.process.files import OutputTakenError
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, QuestionError, TableError
-from fedbus.data.source_options import SourceOptions
+from fedbus.data.preparing.options import SourceOptions
 from tests.unit.data.pictures import picture, save
 
 ROWS = "".join(f"{at * 1.5},{('cook', 'nurse')[at % 2]},2024-05-{at:02},{'ab'[at % 2]}\n" for at in range(1, 25))

@@ -14,7 +14,7 @@ from fedbus.agents.runtime.run_control.data_preparation import Preparation, prep
 from fedbus.agents.runtime.run_control.data_summary import PREVIEW_SIZE, DataSummary, summarise
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.source_options import SourceOptions
+from fedbus.data.preparing.options import SourceOptions
 
 
 def summary_of(source: Path, out: Path, **options: Any) -> DataSummary:

@@ -8,9 +8,8 @@ import pytest
 from PIL import Image
 
 from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
-from fedbus.agents.runtime.run_control.image_format import oblong_format, photo_format
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.prepare import ImageSource, opener
+from fedbus.data.images.writing import ImageSource, oblong_format, opener, photo_format
 
 
 def sources_of(folder: Path, *sizes: tuple[int, int], mode: str = "L") -> list[ImageSource]:

@@ -27,7 +27,7 @@ from fedbus.artifacts.exported.usage import PICTURE, usage
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.weights import read_weights
-from fedbus.data.image_files import read_image
+from fedbus.data.images.decoding import read_image
 
 CROPPING = {"size": {"shortest_edge": 32}, "do_center_crop": True, "crop_size": 28, "resample": 3}
 

@@ -26,9 +26,8 @@ from fedbus.artifacts.graph_names import INPUTS, LOGITS
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.data.dataset import SCHEMA_NAME, load_dataset
-from fedbus.data.source_options import SourceOptions
-from fedbus.data.standardisation import Scaling
-from fedbus.data.tables.schema import ClassLabel, NumberColumn, TableSchema
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSchema
 
 CLASSES = ("no", "yes")
 GERMAN = (

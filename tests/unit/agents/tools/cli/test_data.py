@@ -21,7 +21,7 @@ from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import ExchangeError, PartitionError, PreparationError, SourceMissingError
 from fedbus.data.fashion_mnist import USERS
-from fedbus.data.json_files import IMAGES_NAME, LABELS_NAME, import_sources
+from fedbus.data.images.json_files import IMAGES_NAME, LABELS_NAME, import_sources
 from tests.unit.data.pictures import picture, save
 
 

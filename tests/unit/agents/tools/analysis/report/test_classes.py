@@ -12,7 +12,7 @@ from fedbus.agents.tools.analysis.report.text import (
     quoted_name,
     shown_name,
 )
-from fedbus.data.texts import BYTES
+from fedbus.data.tokens import BYTES
 
 
 def classes_with(*images: int) -> list[ClassReport]:

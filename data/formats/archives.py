@@ -1,0 +1,222 @@
+"""Unpack ZIP and tar files that other people packed: within limits, and only into the given folder."""
+
+from __future__ import annotations
+
+import gzip
+import lzma
+import stat
+import tarfile
+import zipfile
+import zlib
+from collections.abc import Callable, Generator
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath, PureWindowsPath
+from typing import IO
+
+from fedbus.data.errors import ArchiveError
+from fedbus.data.file_access import MAX_RATIO
+from fedbus.data.wording import printable, quoted, short, size_text
+
+MAX_FILES = 200_000
+"""Most files in an archive. ImageNet's validation images are 50,000."""
+MAX_BYTES = 20_000_000_000
+"""Most bytes of an archive's files together, which have to fit on the disk beside the archive."""
+HARMLESS_BYTES = 100_000_000
+"""Unpacked bytes up to which the ratio is not checked, because every disk has room for them."""
+_BLOCK = 1 << 20
+"""Bytes that are unpacked at a time."""
+_IS_UTF8, _IS_ENCRYPTED = 0x800, 0x1
+"""Bits of an entry's flags (PKWARE's APPNOTE, section 4.4.4)."""
+_DAMAGED = (zipfile.BadZipFile, tarfile.TarError, gzip.BadGzipFile, zlib.error, lzma.LZMAError, EOFError, ValueError)
+_TAR = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz")
+_YOURSELF = "unpack it yourself, and use the folder"
+
+_Entry = tuple[str, IO[bytes] | None, float, float]
+"""Name of an entry, its content unless it is a link or a device, the share before it, and that of each of its bytes."""
+
+
+@dataclass(frozen=True)
+class Unpacked:
+    """The result of `unpack`.
+
+    Attributes:
+        content: the file or folder to read. Outer folders that contain nothing else are skipped.
+        left_out: names of links and devices, which are not unpacked.
+    """
+
+    content: Path
+    left_out: tuple[str, ...] = ()
+
+
+def is_archive(path: Path) -> bool:
+    """Return whether a path names a ZIP or tar file. Spreadsheets and NPZ files are ZIP files with other names."""
+    return path.name.lower().endswith((".zip", *_TAR)) and path.is_file()
+
+
+def unpack(
+    archive: Path,
+    folder: Path,
+    *,
+    max_files: int = MAX_FILES,
+    max_bytes: int = MAX_BYTES,
+    progress: Callable[[float], None] = lambda share: None,
+) -> Unpacked:
+    """Unpack a ZIP or tar file into an empty folder, which is created if necessary.
+
+    If this fails, the folder may contain some of the files.
+
+    Args:
+        archive: the ZIP or tar file.
+        folder: the folder to write to.
+        max_files: maximum number of files.
+        max_bytes: maximum size of all files together.
+        progress: called with the unpacked share of all bytes, from 0 to 1.
+
+    Raises ArchiveError if the archive is damaged, encrypted or exceeds a limit, or if a file would be outside `folder`.
+    """
+    name = printable(archive.name)
+    read = _tar_entries if name.lower().endswith(_TAR) else _zip_entries
+    left_out, has_files = [], False
+    try:
+        with closing(read(archive, name, max_files, max_bytes)) as entries:
+            for entry, packed, share, step in entries:
+                if packed is None:
+                    left_out.append(entry)
+                    continue
+                target, has_files = folder / _path_of(entry, name), True
+                _make_parent(target, name)
+                with target.open("wb") as unpacked:
+                    while block := packed.read(_BLOCK):
+                        unpacked.write(block)
+                        progress(min(1, share + step * packed.tell()))
+    except NotImplementedError as error:
+        raise ArchiveError(
+            f"{name} is packed in a way that fedbus cannot read: {error}",
+            hint="pack it again with another program, or use the unpacked folder",
+        ) from error
+    except _DAMAGED as error:
+        raise ArchiveError(
+            f"{name} is damaged or incomplete: {error}", hint="copy or download it again, or pack it again"
+        ) from error
+    except OSError as error:
+        raise ArchiveError(f"{name} cannot be unpacked: {error.strerror or error}") from error
+    if not has_files:
+        raise ArchiveError(f"{name} has no files")
+    return Unpacked(content_of(folder), tuple(left_out))
+
+
+def content_of(folder: Path) -> Path:
+    """Return the only file of a folder, or the folder itself, without outer folders that contain nothing else.
+
+    Hidden files and the folder that macOS adds to archives are ignored. A folder of files in a folder is kept, because
+    its name may be their class.
+    """
+    while len(inside := _visible(folder)) == 1:
+        only = inside[0]
+        if only.is_file():
+            return only
+        below = _visible(only)
+        if len(below) != 1 and not any(path.is_dir() for path in below):
+            break
+        folder = only
+    return folder
+
+
+def _visible(folder: Path) -> list[Path]:
+    return [path for path in folder.iterdir() if not path.name.startswith(".") and path.name != "__MACOSX"]
+
+
+def _zip_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Generator[_Entry]:
+    """Yield the entries of a ZIP file, after checking all of them. `zipfile` unpacks no more than they declare."""
+    with zipfile.ZipFile(archive) as opened:
+        entries = [entry for entry in opened.infolist() if not _is_folder(entry)]
+        files = list(filter(_is_file, entries))
+        for entry in files:
+            if entry.flag_bits & _IS_ENCRYPTED:
+                raise ArchiveError(f"{name} is protected by a password", hint=_YOURSELF)
+            _path_of(_name_of(entry), name)
+        total, done = sum(entry.file_size for entry in files), 0
+        _check_size(name, len(files), total, sum(entry.compress_size for entry in files), max_files, max_bytes)
+        yield from ((_name_of(entry), None, 0, 0) for entry in entries if not _is_file(entry))
+        for entry in files:
+            with opened.open(entry) as packed:
+                yield _name_of(entry), packed, done / max(1, total), 1 / max(1, total)
+            done += entry.file_size
+
+
+def _tar_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Generator[_Entry]:
+    """Yield the entries of a tar file. It has no directory, so the limits are checked before each entry."""
+    size, total = archive.stat().st_size, 0
+    with archive.open("rb") as stream, tarfile.open(fileobj=stream) as opened:
+        for count, entry in enumerate(opened, 1):
+            total += max(0, entry.size)
+            _check_size(name, count, total, size, max_files, max_bytes, "at least ")
+            if entry.islnk():
+                raise ArchiveError(f"{name} has hard links, such as {quoted(printable(entry.name))}", hint=_YOURSELF)
+            if not entry.isdir():
+                yield entry.name, opened.extractfile(entry) if entry.isfile() else None, stream.tell() / size, 0
+        # The checksum of a compressed file follows the last entry. Anything but zeros there is a damaged header.
+        if opened.fileobj is not None and any(opened.fileobj.read(_BLOCK)):
+            raise tarfile.ReadError("an entry cannot be read")
+
+
+def _check_size(name: str, count: int, total: int, packed: int, max_files: int, max_bytes: int, some: str = "") -> None:
+    """Raise ArchiveError if `count` files with `total` bytes exceed a limit. `some` precedes these numbers."""
+    if count > max_files:
+        raise ArchiveError(f"{name} has {some}{count:,} files; at most {max_files:,} are allowed")
+    if total > max_bytes:
+        raise ArchiveError(
+            f"{name} has {some}{size_text(total)} when unpacked; at most {size_text(max_bytes)} are allowed"
+        )
+    if total > HARMLESS_BYTES and total > MAX_RATIO * packed:
+        raise ArchiveError(
+            f"{name} would grow from {size_text(packed)} to {size_text(total)}, as archives do that are made to "
+            "fill disks",
+            hint="unpack it yourself if you trust it, and use the folder",
+        )
+
+
+def _is_folder(entry: zipfile.ZipInfo) -> bool:
+    return entry.filename.endswith(("/", "\\"))
+
+
+def _is_file(entry: zipfile.ZipInfo) -> bool:
+    """Return whether an entry is neither a link nor a device. Archives from Windows have no file types."""
+    kind = stat.S_IFMT(entry.external_attr >> 16)
+    return kind in (0, stat.S_IFREG)
+
+
+def _path_of(name: str, archive: str) -> PurePosixPath:
+    """Return the path of an entry below the folder. Raise ArchiveError if it is outside the folder."""
+    path = PurePosixPath(name)
+    if path.is_absolute() or PureWindowsPath(name).drive or ".." in path.parts or not path.parts:
+        raise ArchiveError(
+            f"{archive} has a file that would be written outside its folder: {quoted(printable(name))}",
+            hint="pack the folder again, with paths relative to it",
+        )
+    return path
+
+
+def _name_of(entry: zipfile.ZipInfo) -> str:
+    """Return an entry's path with slashes, and with the characters that the packing program meant.
+
+    Some programs write UTF-8 without marking it, which `zipfile` then decodes as the code page of MS-DOS. Others write
+    backslashes between folders.
+    """
+    name = entry.filename
+    if not entry.flag_bits & _IS_UTF8:
+        try:
+            name = name.encode("cp437").decode()
+        except UnicodeError:
+            name = entry.filename
+    return name.replace("\\", "/")
+
+
+def _make_parent(target: Path, archive: str) -> None:
+    try:
+        target.parent.mkdir(parents=True, exist_ok=True)
+    except (FileExistsError, NotADirectoryError) as error:
+        raise ArchiveError(
+            f"{archive} has a file and a folder of the same name: {short(printable(target.parent.name))}"
+        ) from error

@@ -1,0 +1,183 @@
+"""Read ARFF and LIBSVM, two text formats of machine learning whose rows may leave out their zeros.
+
+ARFF is the format of Weka, OpenML and KEEL. A row of LIBSVM or SVMlight has a label, and then pairs INDEX:NUMBER.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.data.errors import TableError
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import quoted
+
+_START = re.compile(r"(?:\s*%[^\n]*\n)*+\s*@relation\b", re.I)
+_QUOTED = r"""'(?:[^'\\]|\\.)*+'|"(?:[^"\\]|\\.)*+\""""
+_ATTRIBUTE = re.compile(rf"@attribute\s+(?P<name>{_QUOTED}|[^\s{{]+)\s*(?P<type>\S.*)", re.I | re.S)
+_CELL = re.compile(rf"\s*({_QUOTED}|[^,]*+)\s*(?:,|\Z)", re.S)
+_SPARSE_CELL = re.compile(rf"\s*(\d{{1,9}})\s+({_QUOTED}|[^,]*+)\s*(?:,|\Z)", re.S)
+_BEFORE_COMMENT = re.compile(rf"(?:{_QUOTED}|[^%])*+")
+_WEIGHT = re.compile(r",\s*\{[\d.eE+-]+\}$")
+_ESCAPES = {"n": "\n", "t": "\t", "r": "\r"}
+MAX_COLUMNS = 100_000
+"""Maximum number of columns of a sparse table. Each one is described in the schema."""
+MAX_CELLS = 200_000_000
+"""Maximum number of cells of a sparse table. Its zeros are written out, so a small file can need gigabytes."""
+_NUMBER = r"[-+]?(?:\d++\.?\d*+|\.\d++)(?:[eE][-+]?\d++)?"
+_ROW = re.compile(rf"\s*(?P<label>{_NUMBER})(?:\s+qid:\d+)?(?P<pairs>(?:\s+\d{{1,9}}:{_NUMBER})*+)\s*(?:#.*)?")
+_PEEKED = 20
+"""Lines that show whether a text has this format."""
+
+
+class _Attribute(NamedTuple):
+    name: str
+    values: tuple[str, ...]
+    """The declared values of a nominal attribute. Other attributes have none."""
+
+
+def is_arff(text: str) -> bool:
+    """Return whether a text begins with the header of ARFF."""
+    return _START.match(text) is not None
+
+
+def read_arff(source: str, text: str) -> Table:
+    """Return the table of an ARFF file, with dense or sparse rows. Weights of rows are ignored.
+
+    The label is the attribute after `@outputs`, or else the last one if it is nominal. Raises TableError if the header
+    is malformed, or if a row does not fit it.
+    """
+    lines = _lines(text)
+    attributes, label = _header(source, lines)
+    rows = list(lines)
+    if not rows:
+        raise TableError(f"{source} has no rows below @data", hint="check that the file was saved completely")
+    check_size(source, len(rows), len(attributes))
+    # A sparse row leaves out zeros, and the first value of nominal attributes.
+    cells = np.tile(np.array([(*values, "0")[0] for _, values in attributes], object), (len(rows), 1))
+    for row, (number, line) in zip(cells, rows, strict=True):
+        try:
+            found = _row(_WEIGHT.sub("", line), len(attributes))
+        except ValueError as error:
+            raise TableError(f"{source}, row {number}: {error}", hint="correct the row") from None
+        row[list(found)] = list(found.values())
+    return Table(
+        source,
+        {name: cells[:, index] for index, (name, _) in enumerate(attributes)},
+        numbers=[number for number, _ in rows],
+        label=label,
+        nominal=frozenset(name for name, values in attributes if values),
+        commas=True,
+    )
+
+
+def _lines(text: str) -> Iterator[tuple[int, str]]:
+    """Yield the lines that are not empty with their numbers, without comments."""
+    for number, line in enumerate(text.split("\n"), 1):
+        before = _BEFORE_COMMENT.match(line) if "%" in line else None
+        if content := (before[0] if before else line).strip():
+            yield number, content
+
+
+def _header(source: str, lines: Iterator[tuple[int, str]]) -> tuple[list[_Attribute], str | None]:
+    """Consume the lines up to `@data`. Return the attributes, and the name of the label if the header shows it."""
+    attributes: dict[str, _Attribute] = {}
+    output = None
+    for number, line in lines:
+        keyword, *rest = line.split(None, 1)
+        if keyword.lower() == "@data":
+            break
+        if keyword.lower() in ("@output", "@outputs"):
+            output = "".join(rest)
+        if keyword.lower() != "@attribute":
+            continue
+        # Long lists of values continue on further lines.
+        while (match := _ATTRIBUTE.fullmatch(line)) and match["type"].startswith("{") and "}" not in match["type"]:
+            line += next(lines, (0, "}"))[1]
+        if match is None or match["type"].lower().startswith("relational") or _text(match["name"]) in attributes:
+            raise TableError(
+                f"{source}, row {number}: cannot read {quoted(line)}",
+                hint="give each attribute its own name, and one of the types numeric, string, date or {a, b}",
+            )
+        name, type_ = _text(match["name"]), match["type"]
+        attributes[name] = _Attribute(name, tuple(_cells(type_[1 : type_.rindex("}")])) if type_[0] == "{" else ())
+    if not attributes:
+        raise TableError(f"{source} has no @attribute", hint="check that the file was saved completely")
+    *_, last = attributes.values()
+    return list(attributes.values()), output if output in attributes else last.name if last.values else None
+
+
+def _row(line: str, width: int) -> dict[int, str]:
+    """Return the cells of a row by their column. Raise ValueError if the row does not fit `width` columns."""
+    if not (line.startswith("{") and line.endswith("}")):
+        cells = _cells(line)
+        if len(cells) == 1 < width:
+            # Weka also accepts blanks and tabs as separators.
+            cells = [_text(cell) for cell in re.findall(rf"{_QUOTED}|\S+", line)]
+        if len(cells) < width or any(cells[width:]):
+            raise ValueError(f"{len(cells)} values, but the header has {width} attributes")
+        return dict(enumerate(cells[:width]))
+    found, position, pairs = {}, 0, line[1:-1].strip()
+    while position < len(pairs):
+        match = _SPARSE_CELL.match(pairs, position)
+        if match is None or int(match[1]) >= width:
+            raise ValueError(f"{quoted(pairs[position:].strip())} does not begin with an index below {width}")
+        found[int(match[1])], position = _text(match[2]), match.end()
+    return found
+
+
+def _cells(line: str) -> list[str]:
+    return [_text(match[1]) for match in _CELL.finditer(line) if match[0]]
+
+
+def _text(cell: str) -> str:
+    """Return a cell without its quotes and escapes. A missing value becomes an empty text."""
+    cell = cell.strip()
+    if len(cell) > 1 and cell[0] == cell[-1] and cell[0] in "'\"":
+        return re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), cell[1:-1])
+    return "" if cell in ("?", "<null>") else cell
+
+
+def check_size(source: str, rows: int, columns: int) -> None:
+    """Raise TableError if a table is too large with its zeros written out."""
+    if columns > MAX_COLUMNS or rows * columns > MAX_CELLS:
+        raise TableError(
+            f"{source} has {rows:,} rows of {columns:,} columns; the maximum is {MAX_COLUMNS:,} columns and "
+            f"{MAX_CELLS:,} cells, including zeros",
+            hint="keep the most useful columns, or fewer rows",
+        )
+
+
+def is_libsvm(text: str) -> bool:
+    """Return whether a text begins with rows such as `+1 3:0.5 7:1`."""
+    lines = [line for line in text.lstrip().split("\n", _PEEKED)[:_PEEKED] if line.strip()]
+    rows = [_ROW.fullmatch(line) for line in lines]
+    # A single pair may be a time of day.
+    return all(rows) and any(row and row["pairs"].count(":") > 1 for row in rows)
+
+
+def read_libsvm(source: str, text: str) -> Table:
+    """Return the columns `label`, `feature 1`, `feature 2` and so on. Raise TableError for a malformed row."""
+    labels, rows = {}, []
+    for number, line in enumerate(text.split("\n"), 1):
+        if not line.strip():
+            continue
+        if (match := _ROW.fullmatch(line)) is None:
+            raise TableError(
+                f"{source}, row {number}: {quoted(line)} is not one label followed by INDEX:NUMBER",
+                hint="correct the row",
+            )
+        labels[number] = float(match["label"])
+        pairs = np.array(match["pairs"].replace(":", " ").split(), np.float64)
+        rows.append((pairs[::2].astype(np.int32), pairs[1::2]))
+    last = max(int(indices.max(initial=0)) for indices, _ in rows)
+    first = min(int(indices.min(initial=1)) for indices, _ in rows)
+    check_size(source, len(rows), last + 1 - first)
+    values = np.zeros((last + 1, len(rows)))
+    for row, (indices, numbers) in enumerate(rows):
+        values[indices, row] = numbers
+    features = {f"feature {index}": values[index] for index in range(first, last + 1)}
+    return Table(source, {"label": np.array([*labels.values()]), **features}, numbers=[*labels], sparse=True)

@@ -1,0 +1,402 @@
+"""Read the named arrays of files of numpy, MATLAB, HDF5, PyTorch and pickle, within limits and without running code.
+
+In a pickle, even numpy's functions are replaced, because numpy trusts the state that a pickle gives to an array.
+"""
+
+from __future__ import annotations
+
+import gzip
+import io
+import json
+import math
+import pickle
+import pickletools
+import re
+import shlex
+import struct
+import warnings
+import zipfile
+import zlib
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Literal
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import install_command
+from fedbus.data.errors import SourceMissingError, TableError
+from fedbus.data.file_access import MAX_RATIO
+from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
+from fedbus.data.wording import size_text
+
+Arrays = dict[str, NDArray[Any]]
+Format = Literal["NPZ", "NPY", "MATLAB", "HDF5", "PyTorch", "pickle"]
+
+MAX_BYTES = 20_000_000_000
+"""Most bytes of a file's arrays, which have to fit into memory. The largest file of MedMNIST has 16 GB."""
+HARMLESS_BYTES = 1_000_000_000
+"""Bytes that a file's arrays may always have. Beyond them, they may be `MAX_RATIO` times as large as the file."""
+MAX_ARRAYS = 10_000
+"""Most arrays and groups in a file. Datasets have a few, or a few for each user."""
+_ENDINGS: dict[str, Format] = {".npz": "NPZ", ".npy": "NPY", ".pt": "PyTorch", ".pth": "PyTorch"}
+_STARTS: dict[bytes, Format] = {b"\x93NUMPY": "NPY", b"MATLAB ": "MATLAB", b"\x89HDF\r\n": "HDF5"}
+_PICKLE = re.compile(r".*\.(pkl|pickle)(\.gz)?")
+_OVERHEAD = 1_000
+"""Bytes that each list or array counts besides its values, because converting it takes time."""
+_BLOCK = 1 << 14
+"""Packed bytes that are unpacked at a time. They grow at most a thousandfold."""
+MAX_STEPS = 20_000_000
+"""Most instructions of a pickle. An array takes about 30, and a list one for each value."""
+
+
+def array_format(path: Path) -> Format | None:
+    """Return the format of a file with arrays, by its ending or its first bytes, or `None` for other files."""
+    if not path.is_file():
+        return None
+    if found := _ENDINGS.get(path.suffix.lower()):
+        return found
+    with suppress(OSError), path.open("rb") as stream:
+        start = stream.read(8)
+        if _PICKLE.fullmatch(path.name.lower()) or re.match(rb"\x80[\x02-\x05]", start):
+            return "pickle"
+        return next((name for mark, name in _STARTS.items() if start.startswith(mark)), None)
+    return None
+
+
+def read_arrays(path: Path) -> Arrays:
+    """Return the arrays of a file by name. Texts are Python strings, and single values are left out.
+
+    Arrays in groups have names such as "train/x". A single array is called "x", and those of a pair "x" and "y".
+
+    Raises TableError if the file is damaged, too large, or has objects that only code can restore. The hint then has a
+    program that converts it. Raises SourceMissingError if reading needs a package that is not installed.
+    """
+    format_ = array_format(path) or "NPZ"
+    try:
+        found = _Collector(path)
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            found.add("", _READERS[format_](path, found))
+    except ForeignObjectError as error:
+        raise TableError(
+            f"cannot read {path}: the {format_} file has Python objects ({error}), and loading them can run any code",
+            hint=f"if you trust the file, {conversion(path, format_, str(error))}",
+        ) from error
+    except ImportError as error:
+        raise SourceMissingError(
+            f"reading the {format_} file {path} needs {error.name}",
+            hint=f"{install_command('fedbus[export]' if format_ == 'PyTorch' else str(error.name))}; or where "
+            f"{error.name} is installed, {conversion(path, format_)}",
+        ) from error
+    except FedbusError:
+        raise
+    except Exception as error:
+        # For damaged files, these libraries raise nearly any exception.
+        raise TableError(
+            f"cannot read {path} as {format_}: {str(error) or type(error).__name__}",
+            hint="download it again, or write it with numpy.savez(FILE, x=..., y=...)",
+        ) from error
+    return found.arrays
+
+
+class _Collector:
+    """Collects the arrays of a file, and counts their size against the limits."""
+
+    def __init__(self, path: Path) -> None:
+        self.arrays: Arrays = {}
+        self.limit = min(MAX_BYTES, max(HARMLESS_BYTES, MAX_RATIO * path.stat().st_size))
+        self._path = path
+        self._bytes = self._count = 0
+
+    def check(self, size: int) -> None:
+        """Raise TableError if the file may not unpack to so many bytes."""
+        if size > self.limit:
+            raise TableError(
+                f"{self._path} has {size_text(self._path.stat().st_size)}, and would unpack to more than the "
+                f"{size_text(self.limit)} that are allowed for it",
+                hint="save fewer examples, without compression: numpy.savez(FILE, x=..., y=...)",
+            )
+
+    def add(self, name: str, value: Any) -> None:
+        """Add an array or a list, or the arrays in a dictionary or a tuple."""
+        self._count += 1
+        if self._count > MAX_ARRAYS:
+            raise ValueError(f"it has more than {MAX_ARRAYS:,} arrays")
+        is_group = isinstance(value, tuple) or (not name and isinstance(value, list) and len(value) in (2, 3))
+        if is_group and not any(isinstance(item, str | int | float) for item in value):
+            value = _named(value)
+        elif isinstance(value, list) and value and isinstance(value[0], tuple) and len(value[0]) == 2:
+            value = {"x": [pair[0] for pair in value], "y": [pair[1] for pair in value]}
+        if isinstance(value, Mapping):
+            for key, inner in value.items():
+                key = key.decode("latin-1") if isinstance(key, bytes) else key
+                self.add(f"{name}/{key}" if name else str(key), inner)
+        elif fields := (array := self._array(value)).dtype.names:
+            self.add("", {field: array[field] for field in fields})
+        elif array.ndim:
+            self.arrays[name or "x"] = array
+
+    def _array(self, value: Any) -> NDArray[Any]:
+        # A small file can refer to one large value many times, so every use counts.
+        self._spend(_OVERHEAD)
+        if isinstance(value, PickledArray):
+            value = value.restore()
+        if isinstance(value, np.ndarray) and value.dtype == object:
+            value = value.tolist()
+        if isinstance(value, list | tuple):
+            self._spend(8 * len(value))
+            if all(isinstance(item, int | float) for item in value):
+                return np.array(value)
+            if all(isinstance(item, str) for item in value):
+                return np.array(value, object)
+            items = [self._array(item) for item in value]
+            if len({item.shape for item in items}) > 1:
+                raise ValueError("its examples have different lengths")
+            return np.stack(items)
+        if not hasattr(value, "shape"):
+            plain = value.decode("utf-8", "replace") if isinstance(value, bytes) else value
+            return np.array(plain if isinstance(plain, str | int | float) else None, object)
+        self._spend(math.prod(value.shape) * value.dtype.itemsize)
+        array = np.asarray(_dense(value))
+        if array.dtype.kind in "SO":
+            return self._array(array.tolist())
+        return array.astype(object) if array.dtype.kind == "U" else array
+
+    def _spend(self, size: int) -> None:
+        self._bytes += size
+        self.check(self._bytes)
+
+
+def _named(values: tuple[Any, ...] | list[Any]) -> Any:
+    """Name the items of a tuple: inputs and labels, or such pairs for training, validation and test."""
+    if len(values) in (2, 3) and all(isinstance(value, tuple) for value in values):
+        return dict(zip((TRAIN, VALIDATION, TEST) if len(values) == 3 else (TRAIN, TEST), values, strict=True))
+    return dict(zip(("x", "y") if len(values) == 2 else map("arr_{}".format, range(len(values))), values, strict=True))
+
+
+def _dense(value: Any) -> Any:
+    """Convert sparse matrices of scipy and tensors of PyTorch, which numpy cannot read itself."""
+    if hasattr(value, "toarray"):
+        return value.toarray()
+    return value.detach().to_dense().numpy() if hasattr(value, "detach") else value
+
+
+def _unpacked_size(path: Path) -> int:
+    """Return the size of the files in a ZIP file, as it declares it. No reader unpacks more than that."""
+    with zipfile.ZipFile(path) as archive:
+        return sum(entry.file_size for entry in archive.infolist())
+
+
+def _read_numpy(path: Path, found: _Collector) -> Any:
+    try:
+        if array_format(path) == "NPY":
+            with path.open("rb") as stream:
+                found.check(path.stat().st_size)
+                return np.lib.format.read_array(stream, allow_pickle=False)
+        found.check(_unpacked_size(path))
+        with path.open("rb") as stream, np.load(stream, allow_pickle=False) as content:
+            return dict(content)
+    except ValueError as error:
+        if "allow_pickle" in str(error):
+            raise ForeignObjectError("arrays of the type object") from error
+        raise
+
+
+def _read_pickle(path: Path, found: _Collector) -> Any:
+    found.check(path.stat().st_size)
+    if path.suffix.lower() == ".gz":
+        with gzip.open(path) as stream:
+            while stream.read(_BLOCK):
+                found.check(stream.tell())
+        return load_pickle(gzip.decompress(path.read_bytes()))
+    return load_pickle(path.read_bytes())
+
+
+def _read_torch(path: Path, found: _Collector) -> Any:
+    import torch
+
+    found.check(_unpacked_size(path) if zipfile.is_zipfile(path) else path.stat().st_size)
+    try:
+        content = torch.load(path, map_location="cpu", weights_only=True)
+    except pickle.UnpicklingError as error:
+        if named := re.search(r"GLOBAL (\S+)", str(error)):
+            raise ForeignObjectError(named[1]) from error
+        raise ValueError("it is damaged") from error
+    if isinstance(content, Mapping) and any(str(name).endswith(("weight", "state_dict")) for name in content):
+        raise TableError(f"{path} has the weights of a model, not examples", hint="see fedbus artifacts build --help")
+    return content
+
+
+def _read_hdf5(path: Path, found: _Collector) -> Any:
+    import h5py
+
+    def visit(name: str, item: Any) -> None:
+        if "pandas_type" in item.attrs:
+            raise TableError(f"{path} is an HDF5 file of pandas", hint=conversion(path, "HDF5", "pandas"))
+        # Links are not visited. Virtual and external arrays would read other files of this machine, too.
+        if isinstance(item, h5py.Dataset) and item.shape and not name.startswith("#"):
+            if item.is_virtual or item.external:
+                raise ValueError(f"the values of {name} are in other files")
+            found.add(name, item)
+            if "MATLAB_class" in item.attrs:
+                # MATLAB stores the axes in reverse order.
+                found.arrays[name] = found.arrays[name].T
+
+    with h5py.File(path, "r") as file:
+        if "model_weights" in file or "layer_names" in file.attrs:
+            raise TableError(f"{path} has the weights of a model, not examples")
+        file.visititems(visit)
+    return {}
+
+
+def _read_matlab(path: Path, found: _Collector) -> Any:
+    from scipy.io import loadmat
+
+    with path.open("rb") as stream:
+        header = stream.read(128)
+        if header.startswith(b"MATLAB 7.3"):
+            return _read_hdf5(path, found)
+        # Each variable has a type and a length. Type 15 is compressed.
+        size, order = path.stat().st_size, "<" if header.endswith(b"IM") else ">"
+        while len(tag := stream.read(8)) == 8:
+            kind, length = struct.unpack(f"{order}II", tag)
+            end, unpacker = stream.tell() + length, zlib.decompressobj()
+            while kind == 15 and (block := stream.read(min(_BLOCK, end - stream.tell()))):
+                size += len(unpacker.decompress(block))
+                found.check(size)
+            stream.seek(end)
+    return {name: value for name, value in loadmat(path, simplify_cells=True).items() if not name.startswith("__")}
+
+
+_READERS = {
+    "NPZ": _read_numpy,
+    "NPY": _read_numpy,
+    "MATLAB": _read_matlab,
+    "HDF5": _read_hdf5,
+    "PyTorch": _read_torch,
+    "pickle": _read_pickle,
+}
+
+
+class ForeignObjectError(pickle.UnpicklingError):
+    """A pickle has an object that only the code of its class can restore. The message is the name of the class."""
+
+
+class PickledArray:
+    """A numpy array as a pickle describes it."""
+
+    def __init__(self, shape: Any = (), dtype: Any = None, fortran: Any = False, content: Any = b"") -> None:
+        self._state = (shape, dtype, fortran, content)
+
+    def __setstate__(self, state: tuple[Any, ...]) -> None:
+        self._state = state[-4:]
+
+    def restore(self) -> NDArray[Any] | list[Any]:
+        """Return the array, or the list of its values if they are Python objects.
+
+        Raises ValueError if it is damaged, and ForeignObjectError if it has Python objects and several axes.
+        """
+        shape, dtype, fortran, content = self._state
+        if isinstance(content, list):
+            if len(shape) > 1:
+                raise ForeignObjectError("arrays of the type object")
+            return content
+        if not isinstance(dtype, _PickledType):
+            raise ValueError("an array has no type")
+        return np.frombuffer(_as_bytes(content), dtype.restore()).reshape(shape, order="F" if fortran else "C")
+
+
+class _PickledType:
+    """The type of an array's values."""
+
+    def __init__(self, name: str) -> None:
+        self._name, self._order = name, "="
+
+    def __setstate__(self, state: tuple[Any, ...]) -> None:
+        self._order = state[1]
+
+    def restore(self) -> np.dtype[Any]:
+        dtype = np.dtype(f"{self._order}{self._name}")
+        if dtype.kind not in "biufSU":
+            raise ValueError(f"an array has values of the type {dtype}")
+        return dtype
+
+
+class _Unpickler(pickle.Unpickler):
+    def find_class(self, module: str, name: str) -> Any:
+        # A pickle can set attributes of what this returns, so each call creates another function.
+        match module.replace("numpy._core", "numpy.core"), name:
+            case ("numpy.core.multiarray", "_reconstruct") | ("numpy", "ndarray"):
+                return lambda *_: PickledArray()
+            case "numpy.core.multiarray", "scalar":
+                return lambda dtype, content: PickledArray((), dtype, False, content)
+            case "numpy.core.numeric", "_frombuffer":
+                return lambda content, dtype, shape, order: PickledArray(shape, dtype, order == "F", content)
+            case "numpy", "dtype":
+                return lambda name, *_: _PickledType(name)
+            case "_codecs", "encode":
+                # Protocol 2 stores bytes as text. `_as_bytes` converts the content of arrays.
+                return lambda text, _: text
+            case "collections", "OrderedDict":
+                return lambda: {}
+        raise ForeignObjectError(f"{module}.{name}")
+
+
+def load_pickle(content: bytes) -> Any:
+    """Return the content of a pickle of Python 2 or 3, with a `PickledArray` for each array.
+
+    Raises ForeignObjectError if it has other objects, and various built-in exceptions if it is damaged or too large.
+    """
+    # Python reserves memory for any length or index that a pickle claims, so the claims are checked first.
+    for step, (instruction, argument, _) in enumerate(pickletools.genops(content)):
+        if step >= MAX_STEPS:
+            raise ValueError(f"it has more than {MAX_STEPS:,} single values")
+        if instruction.name.endswith(("PUT", "FRAME")) and int(argument or 0) > len(content):
+            raise ValueError("it is damaged")
+    return _Unpickler(io.BytesIO(content), encoding="latin-1").load()
+
+
+def _as_bytes(content: Any) -> Any:
+    return content.encode("latin-1") if isinstance(content, str) else content
+
+
+def conversion(path: Path, format_: str, objects: str = "") -> str:
+    """Return a hint with three statements of Python that write an NPZ file, or a CSV file for a data frame.
+
+    They form one shell command, because errors are printed as one line.
+
+    Args:
+        path: the file to convert.
+        format_: its format, from `fedbus.data.formats.arrays.array_format`.
+        objects: the class of its content, such as "pandas.DataFrame", if only code can restore it.
+    """
+    file, is_frame = json.dumps(str(path), ensure_ascii=False), objects.startswith("pandas")
+    out = f"{path.name.partition('.')[0]}-converted.{'csv' if is_frame else 'npz'}"
+    target = json.dumps(out, ensure_ascii=False)
+    arrays = '(content.items() if hasattr(content, "items") else zip("xy", content))'
+    save = f"np.savez({target}, **{{name: np.array(list(a)) for name, a in {arrays} if np.ndim(a)}})"
+    match format_:
+        case "NPZ":
+            imported, load = "", f"np.load({file}, allow_pickle=True)"
+        case "NPY":
+            imported, load = "", f"np.load({file}, allow_pickle=True).tolist()"
+        case "PyTorch":
+            imported, load = ", torch", f'torch.load({file}, map_location="cpu", weights_only={not objects})'
+        case "pickle":
+            imported, load = ", pandas", f"pandas.read_pickle({file})"
+        case _ if is_frame:
+            imported, load = ", pandas", f"pandas.read_hdf({file})"
+        case _:
+            imported, load = ", h5py", f"h5py.File({file}); names = []; content.visit(names.append)"
+            axes = ".T" if format_ == "MATLAB" else ""
+            arrays = f'np.array(list(content[n])){axes} for n in names if getattr(content[n], "shape", ())'
+            save = f"np.savez({target}, **{{n: {arrays}}})"
+    if is_frame:
+        save = f"content.to_csv({target}, index=False)"
+    elif objects.startswith(("torch.utils.data", "torchvision.datasets")):
+        save = f"np.savez({target}, x=[np.asarray(x) for x, _ in content], y=[int(y) for _, y in content])"
+    program = f"import numpy as np{imported}; content = {load}; {save}"
+    return f"write {out} with this command, and prepare that file: python -c {shlex.quote(program)}"

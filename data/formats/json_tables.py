@@ -1,0 +1,134 @@
+"""Read tables from JSON: records, columns, rows, JSON Lines, and the datasets of the benchmark LEAF."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from fedbus.data.errors import TableError
+from fedbus.data.formats.layout import SAMPLE_ROWS, find_layout
+from fedbus.data.tables.table import Table, as_column, as_text
+
+_LAYOUTS = 'write a list of records, such as [{"age": 30, "label": "a"}, …], or one record per line'
+USER = "user"
+"""Name of the column with the users of a LEAF dataset."""
+
+
+def read_json(source: str, text: str) -> Table:
+    """Return the columns of a table in JSON, in any layout that pandas writes, or as LEAF or JSON Lines.
+
+    Objects within a record become several columns, such as `address.town`. Raises TableError if the text has no table.
+    """
+    try:
+        content: Any = json.loads(text)
+    except (ValueError, RecursionError) as error:
+        lines = _lines(source, text, error)
+        return _records(source, list(lines.values()), list(lines))
+    match content:
+        case {"users": [*users], "user_data": {}}:
+            return _leaf(source, users, content["user_data"])
+        case {"columns": [*names], "data": [*rows]}:
+            return replace(_rows(source, [names, *rows]), numbers=())
+        case [[*_], *_]:
+            return _rows(source, content)
+        case [{}, *_]:
+            return _records(source, content)
+        case {} if content:
+            return _fields(source, content)
+    raise TableError(f"{source} has no table", hint=_LAYOUTS)
+
+
+def _lines(source: str, text: str, problem: Exception) -> dict[int, Any]:
+    """Return the records of JSON Lines by their line. Raise TableError for `problem` if the text is something else."""
+    records: dict[int, Any] = {}
+    for number, line in enumerate(text.split("\n"), 1):
+        if line.strip():
+            try:
+                records[number] = json.loads(line)
+            except (ValueError, RecursionError) as error:
+                if len(records) < 2:
+                    raise TableError(f"{source} is not JSON: {problem}", hint=_LAYOUTS) from problem
+                raise TableError(f"{source}, line {number} is not JSON: {error}", hint="correct the line") from error
+    return records
+
+
+def _records(source: str, records: Sequence[Any], numbers: Sequence[int] = ()) -> Table:
+    if not all(isinstance(record, Mapping) for record in records):
+        if all(isinstance(record, list) for record in records):
+            return _rows(source, records)
+        raise TableError(f"{source} has values that are not records", hint=_LAYOUTS)
+    nested = any(isinstance(value, Mapping) for record in records for value in record.values())
+    flat = list(map(_flat, records)) if nested else records
+    names = dict.fromkeys(name for record in flat for name in record)
+    return _table(source, {name: [record.get(name) for record in flat] for name in names}, numbers)
+
+
+def _flat(record: Mapping[str, Any], above: str = "") -> dict[str, Any]:
+    flat = {}
+    for name, value in record.items():
+        # Images saved by the library `datasets` are objects, too.
+        if isinstance(value, Mapping) and "bytes" not in value:
+            flat.update(_flat(value, f"{above}{name}."))
+        else:
+            flat[f"{above}{name}"] = value
+    return flat
+
+
+def _rows(source: str, rows: Sequence[Any]) -> Table:
+    """Return a table of lists of cells, of which the first may be the header."""
+    layout = find_layout([[as_text(cell) or "" for cell in row] for row in rows[:SAMPLE_ROWS]])
+    width = len(layout.names) if layout else 0
+    if layout is None or any(len(row) != width for row in rows[layout.first :]):
+        raise TableError(f"{source} has rows of unequal length", hint=_LAYOUTS)
+    columns = dict(zip(layout.names, map(list, zip(*rows[layout.first :], strict=True)), strict=True))
+    table = _table(source, columns, range(layout.first + 1, len(rows) + 1))
+    return replace(table, nameless=layout.nameless, notes=layout.notes)
+
+
+def _fields(source: str, fields: Mapping[str, Any]) -> Table:
+    """Return a table of columns by name, or of the longest list of records among the fields of an object."""
+    values = list(fields.values())
+    if all(isinstance(value, Mapping) for value in values):
+        inner = dict.fromkeys(name for value in values for name in value)
+        if all(map(str.isdigit, fields)) and not all(map(str.isdigit, inner)):
+            return _records(source, values)
+        return _table(source, {name: [value.get(row) for row in inner] for name, value in fields.items()})
+    if all(isinstance(value, list) for value in values) and len(set(map(len, values))) == 1:
+        return _table(source, fields)
+    lists = [value for value in values if isinstance(value, list) and value and isinstance(value[0], Mapping)]
+    if lists:
+        return _records(source, max(lists, key=len))
+    raise TableError(f"{source} has no table", hint=_LAYOUTS)
+
+
+def _leaf(source: str, users: Sequence[str], data: Mapping[str, Any]) -> Table:
+    """Return the examples of all users of a LEAF dataset (Caldas et al. 2018, arXiv 1812.01097)."""
+    inputs: list[Any] = []
+    labels: list[Any] = []
+    owners: list[Any] = []
+    for user in users:
+        match data.get(user):
+            case {"x": [*x], "y": [*y]} if len(x) == len(y):
+                inputs += x
+                labels += y
+                owners += [str(user)] * len(x)
+            case _:
+                raise TableError(f"{source}: the user {user!r} has no lists x and y of equal length")
+    table = _table(source, {"x": inputs, "y": labels, USER: owners})
+    return replace(table, user=USER)
+
+
+def _table(source: str, columns: Mapping[str, Sequence[Any]], numbers: Sequence[int] = ()) -> Table:
+    arrays = {str(name): as_column(cells) for name, cells in columns.items()}
+    if not arrays or not len(next(iter(arrays.values()))):
+        raise TableError(f"{source} has no rows", hint=_LAYOUTS)
+    spread: dict[str, Any] = {}
+    for name, column in arrays.items():
+        # Texts in lists are separate columns: LEAF's tweets have an id, a date, an author and the text.
+        if column.ndim == 2 and column.dtype == object:
+            spread.update({f"{name}[{index}]": column[:, index] for index in range(column.shape[1])})
+        else:
+            spread[name] = column
+    return Table(source, spread, numbers=numbers)

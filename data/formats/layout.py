@@ -1,0 +1,274 @@
+"""Find a table in the rows of a file, as people and spreadsheets arrange them.
+
+Titles, units, empty rows, totals and repeated headers are not part of the table.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from statistics import median
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.errors import TableError
+from fedbus.data.tables.marks import is_gap, is_index, is_value, plain
+from fedbus.data.tables.notation import has_unit, is_date, numbers_in
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import count_of, quoted
+
+_STEPS = 9
+"""Number of rising or falling steps in a row of numbers that are no chance, such as the wavelengths of a spectrum."""
+SAMPLE_ROWS = 200
+"""Rows that are read to find separator and header. They are enough to see what recurs, and take milliseconds."""
+_TOTAL = re.compile(
+    r"(grand |sub)?totals?|sum|summe|(gesamt|end)summe|gesamt|insgesamt|totale|total général|somme|suma", re.I
+)
+_LAST_ROWS = 3
+"""Number of rows at the end of a table in which totals are looked for. Averages may follow the sum."""
+
+
+@dataclass(frozen=True)
+class Layout:
+    """Where the rows begin, and what the columns are called.
+
+    Attributes:
+        first: index of the first row with data.
+        names: unique names of the columns.
+        nameless: those of `names` that are invented, because the header lacks them.
+        header: the cells of the header. Such a row recurs where files were joined.
+        notes: sentences on skipped rows and on guesses.
+    """
+
+    first: int
+    names: tuple[str, ...]
+    nameless: frozenset[str] = frozenset()
+    header: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+def find_layout(rows: Sequence[Sequence[str]]) -> Layout | None:
+    """Find the header in the first rows of a table. Return `None` if all are empty.
+
+    Titles above the header and a row of units below it are skipped. If the first row has the same kind of cells as the
+    others, the table has no header.
+    """
+    cells = [[cell.strip() for cell in row] for row in rows]
+    filled = [index for index, row in enumerate(cells) if any(row)]
+    if not filled:
+        return None
+    notes = []
+    while _is_title([cells[index] for index in filled]):
+        title = " ".join(filter(None, cells[filled[0]]))
+        notes.append(f"row {filled.pop(0) + 1} is a title and was skipped: {quoted(title)}")
+    header, below = cells[filled[0]], [cells[index] for index in filled[1:]]
+    width = Counter(map(len, below or [header])).most_common(1)[0][0]
+    if not _is_header(header, below):
+        names = tuple(f"column {number}" for number in range(1, max(width, len(header)) + 1))
+        notes.append(f"the table has no header, so its columns are called {names[0]} to {names[-1]}")
+        return Layout(filled[0], names, notes=tuple(notes))
+    first = filled[0] + 1
+    if all(map(is_value, filter(None, header))):
+        notes.append(
+            f"row {first} has only numbers, which look like column names; if it is data, add a row of names above it"
+        )
+    if _is_unit_row(below):
+        first = filled[1] + 1
+        units = " ".join(filter(None, below[0]))
+        notes.append(f"row {first} has the units of the columns and was skipped: {quoted(units)}")
+    names, nameless = _names(header, below, width)
+    if repeated := [name for name in names if name not in nameless and name not in map(_one_line, header)]:
+        notes.append(f"several columns have the same name, so they were numbered: {quoted(repeated[0])}")
+    return Layout(first, names, nameless, tuple(header), tuple(notes))
+
+
+def _is_title(rows: Sequence[Sequence[str]]) -> bool:
+    """Return whether the first row is above the header: it has few cells, or values while the next row has none."""
+    if len(rows) < 2:
+        return False
+    first, second = rows[0], rows[1]
+    count = sum(map(bool, first))
+    if count <= median(sum(map(bool, row)) for row in rows) / 2:
+        # The name of the first column may be missing, but a title begins there.
+        return bool(first[0]) or count < len(first) - 1
+    return (
+        any(map(is_value, first))
+        and all(second)
+        and not any(map(is_value, second))
+        and any(_has_values(rows[2:], column) for column in range(len(second)))
+        and _is_header(second, rows[2:])
+    )
+
+
+def _is_header(row: Sequence[str], below: Sequence[Sequence[str]]) -> bool:
+    """Return whether the first row has names, and not the same kind of cells as the rows below it."""
+    below = [other for other in below if other != row]
+    if not below:
+        return True
+    named = [(name, _column(below, column)) for column, name in enumerate(row) if not is_gap(name)]
+    shapes = [_usual_shape(cells) for _, cells in named]
+    if any(
+        shape and _shape(name) != shape and name not in cells
+        for (name, cells), shape in zip(named, shapes, strict=True)
+    ):
+        return True
+    if any(name in cells for name, cells in named if not _shape(name)):
+        return False
+    values = [(name, cells) for (name, cells), shape in zip(named, shapes, strict=True) if shape]
+    return not values or _are_numbered(values)
+
+
+def _shape(cell: str) -> str:
+    """Return whether a cell looks like a date, a number or a number with a unit, or "" for words."""
+    return "date" if is_date(cell) else "number" if is_value(cell) else "amount" if has_unit(cell) else ""
+
+
+def _usual_shape(cells: Sequence[str]) -> str:
+    """Return the shape of most cells, or "" if there is none."""
+    return next((shape for shape, count in Counter(map(_shape, cells)).items() if 2 * count > len(cells)), "")
+
+
+def _are_numbered(columns: Sequence[tuple[str, Sequence[str]]]) -> bool:
+    """Return whether the numbers at the top of columns are names: column numbers, years, or steps of a measurement."""
+    names = numbers_in([name for name, _ in columns], ".")
+    below = numbers_in([cells[0] for _, cells in columns], ".")
+    steps, next_steps = np.diff(names), np.diff(below)
+    if _are_years(names):
+        return bool(np.all(steps > 0)) and not _are_years(below)
+    if len(steps) and np.all(steps == 1) and np.all(names % 1 == 0):
+        return not np.all(next_steps == 1) or len(steps) >= _STEPS
+    return len(steps) >= _STEPS and _is_monotonic(steps) and not _is_monotonic(next_steps)
+
+
+def _are_years(numbers: NDArray[np.float64]) -> bool:
+    return bool(np.all((numbers % 1 == 0) & (numbers >= 1800) & (numbers <= 2100)))
+
+
+def _is_monotonic(steps: NDArray[np.float64]) -> bool:
+    return bool(np.all(steps > 0) or np.all(steps < 0))
+
+
+def _is_unit_row(rows: Sequence[Sequence[str]]) -> bool:
+    """Return whether the first row has words such as `EUR` above values, and nothing else."""
+    if len(rows) < 3 or any(map(is_value, rows[0])):
+        return False
+    others = rows[1:]
+    units = [cell and not is_gap(cell) and _has_values(others, column) for column, cell in enumerate(rows[0])]
+    return any(units) and not any(
+        cell and not unit and cell in _column(others, column)
+        for column, (cell, unit) in enumerate(zip(rows[0], units, strict=True))
+    )
+
+
+def _column(rows: Sequence[Sequence[str]], column: int) -> list[str]:
+    return [row[column] for row in rows if len(row) > column and not is_gap(row[column])]
+
+
+def _has_values(rows: Sequence[Sequence[str]], column: int) -> bool:
+    """Return whether most cells of a column look like numbers or dates."""
+    cells = _column(rows, column)
+    return 2 * sum(map(is_value, cells)) > len(cells)
+
+
+def _names(header: Sequence[str], below: Sequence[Sequence[str]], width: int) -> tuple[tuple[str, ...], frozenset[str]]:
+    """Return a unique name for each column, and which names are invented."""
+    names = [_one_line(name) for name in header]
+    if len(names) == width - 1 and _has_row_names(below, width):
+        # R writes the names of the rows into a first column without a header.
+        names.insert(0, "")
+    if not any(any(row[len(names) :]) for row in below):
+        # Each row ends with separators. Other surplus cells are mistakes, which the reader reports.
+        names += [""] * (width - len(names))
+    unique: dict[str, bool] = {}
+    for number, name in enumerate(names, 1):
+        label, copy = name or f"column {number}", 1
+        while label in unique:
+            copy += 1
+            label = f"{name or f'column {number}'} ({copy})"
+        unique[label] = not name or is_index(name)
+    return tuple(unique), frozenset(name for name, invented in unique.items() if invented)
+
+
+def _has_row_names(rows: Sequence[Sequence[str]], width: int) -> bool:
+    """Return whether the first of `width` columns has the names or the numbers of the rows, and the last one cells."""
+    complete = [row for row in rows if len(row) == width]
+    names = [row[0] for row in complete]
+    numbers = [str(number) for number in range(1, len(names) + 1)]
+    return any(row[-1] for row in complete) and (
+        names == numbers or (len(set(names)) == len(names) > 1 and not any(map(is_value, names)))
+    )
+
+
+def _one_line(name: str) -> str:
+    return " ".join(plain(name).split())
+
+
+def tidy_table(
+    source: str, columns: Sequence[NDArray[Any]], layout: Layout, *, row: int, commas: bool = False
+) -> Table:
+    """Return a table of columns of cells below a header.
+
+    Args:
+        source: path of the file, for messages.
+        columns: the cells of each column, with "" or None for empty ones.
+        layout: names of the columns.
+        row: number of the first row in the file.
+        commas: whether commas separate the cells.
+
+    Raises TableError if no row is left.
+    """
+    notes = [*layout.notes]
+    empty = np.arange(len(columns[0]))
+    for column in columns:
+        # Only rows that are empty so far need to be looked at in the next column.
+        empty = empty[np.array([_is_empty(cell) for cell in column[empty].tolist()], bool)]
+    kept = np.ones(len(columns[0]), bool)
+    kept[empty] = False
+    if repeated := _repeated_headers(columns, layout):
+        kept[repeated] = False
+        notes.append(f"skipped {count_of(len(repeated), 'repeated header')}")
+    if not kept.any():
+        raise TableError(f"{source} has no rows below its header", hint="check that the file was saved completely")
+    table = Table(
+        source,
+        dict(zip(layout.names, columns, strict=True)),
+        numbers=np.arange(row, row + len(kept)),
+        nameless=layout.nameless,
+        numbered=not layout.header,
+        commas=commas,
+        notes=tuple(notes),
+    ).at(kept)
+    return _without_totals(table)
+
+
+def _is_empty(cell: Any) -> bool:
+    return cell is None or (isinstance(cell, str) and (not cell or cell.isspace()))
+
+
+def _repeated_headers(columns: Sequence[NDArray[Any]], layout: Layout) -> list[int]:
+    named = [(column, name) for column, name in zip(columns, layout.header, strict=False) if name]
+    if len(named) < 2:
+        return []
+    first, name = named[0]
+    candidates = np.flatnonzero(first == name).tolist() if first.dtype == object else []
+    return [row for row in candidates if all(str(column[row]).strip() == name for column, name in named)]
+
+
+def _without_totals(table: Table) -> Table:
+    """Return the table without rows at its end that sum up the others, such as `Total;4531,84;`."""
+    kept = np.ones(len(table), bool)
+    notes = []
+    for row in range(len(table) - 1, max(1, len(table) - 1 - _LAST_ROWS), -1):
+        cells = [(column, column[row]) for column in table.columns.values() if column.dtype == object]
+        for column, cell in cells:
+            if isinstance(cell, str) and _TOTAL.fullmatch(cell.strip(" :")) and np.count_nonzero(column == cell) == 1:
+                kept[row] = False
+                notes.append(f"{table.row(row)} sums up the others and was skipped: {quoted(cell)}")
+                break
+    if kept.all():
+        return table
+    return table.at(kept).noting(*notes)

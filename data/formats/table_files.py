@@ -1,0 +1,243 @@
+"""Find out whether a file has a table, and read it with the reader for its format.
+
+Text files may be compressed. Cells that each have a list of numbers, such as the pixels of an image, become arrays.
+"""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import lzma
+import math
+import re
+import zipfile
+import zlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Literal
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.errors import TableError
+from fedbus.data.file_access import decode
+from fedbus.data.formats.arff_libsvm import is_arff, is_libsvm, read_arff, read_libsvm
+from fedbus.data.formats.arrays import array_format, read_arrays
+from fedbus.data.formats.delimited import (
+    LABELLED,
+    Verdict,
+    begins_with_labels,
+    judge,
+    read_delimited,
+    with_names,
+    without_comments,
+)
+from fedbus.data.formats.json_tables import read_json
+from fedbus.data.formats.text_files import is_chat
+from fedbus.data.formats.typed_tables import read_parquet, read_spreadsheet
+from fedbus.data.tables.table import Table, as_column
+
+_Format = Literal["arrays", "parquet", "spreadsheet", "text"]
+_JSON = (".json", ".jsonl", ".ndjson")
+TEXT_ENDINGS = (".csv", ".tsv", ".tab", ".arff", *_JSON)
+"""Endings of text files that always are tables."""
+ENDINGS = (*TEXT_ENDINGS, ".npz", ".parquet", ".pq", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
+"""Endings of files that always are tables. Others, such as `.txt` and `.data`, are if their text clearly is one."""
+MAX_BYTES = 1 << 30
+"""Maximum bytes of a text file with a table. Preparing a CSV file takes about 20 times as much memory, and a
+JSON file about 10 times."""
+_PEEK_BYTES = 1 << 17
+"""Bytes that show whether a text file has a table. Later rows rarely differ."""
+_COMPRESSED: dict[str, Callable[[Path, str], Any]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
+_UNREADABLE = (OSError, EOFError, zlib.error, lzma.LZMAError)
+_RECORDS = re.compile(r'\s*(?:\[\s*)?\{\s*"')
+_FASTTEXT = re.compile(r"__label__(?P<label>\S+)\s+(?!\s|__label__)(?P<text>.*)")
+_NUMBER = r"[-+]?\d[\d.eE+-]*"
+_LIST = re.compile(rf"\[?\s*{_NUMBER}(?:[\s,;]+{_NUMBER}){{7,}}\s*\]?")
+"""At least eight numbers. Fewer may be a phone number, or one number with blanks between thousands."""
+_SIGNS = str.maketrans("[],;", "    ")
+_MIN_SIDE = 8
+"""Smallest width of an image in pixels. Other lists may have a square number of values by chance."""
+
+
+def has_table(path: Path) -> bool:
+    """Return whether a file is a table, by its ending or else by its content."""
+    if path.suffix.lower() in ENDINGS:
+        return True
+    if not path.is_file():
+        # Reading a pipe could block forever.
+        return False
+    try:
+        return _format(path) != "text" or verdict_on(path) == "table"
+    except (TableError, OSError):
+        return False
+
+
+def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = None) -> Table:
+    """Read the table of a file. The content decides on the format, because some programs choose a wrong ending.
+
+    Args:
+        path: the file.
+        encoding: encoding of a text file. By default, it is found out.
+        sheet: name of the sheet of a spreadsheet. By default, the longest one is read.
+
+    Raises TableError if the file cannot be read or has no table, and SourceMissingError if that needs a package that is
+    not installed.
+    """
+    try:
+        format_ = _format(path)
+    except OSError as error:
+        raise TableError(f"cannot read {path}: {error.strerror}") from error
+    match format_:
+        case "arrays":
+            return Table(str(path), read_arrays(path))
+        case "parquet":
+            return unpack_lists(read_parquet(path))
+        case "spreadsheet":
+            return unpack_lists(read_spreadsheet(path, sheet=sheet))
+    return unpack_lists(read_text_table(path, encoding=encoding))
+
+
+def _format(path: Path) -> _Format:
+    """Return the format of a file by its first bytes. Raise TableError for an archive without a table."""
+    with path.open("rb") as stream:
+        start = stream.read(8)
+    if start.startswith(b"PAR1"):
+        return "parquet"
+    if start == b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1":
+        return "spreadsheet"
+    if array_format(path):
+        return "arrays"
+    if start.startswith(b"PK\x03\x04"):
+        try:
+            with zipfile.ZipFile(path) as archive:
+                names = archive.namelist()
+        except zipfile.BadZipFile as error:
+            raise TableError(f"cannot read {path}: {error}", hint="download or save it again") from error
+        if any(name.startswith("xl/") or name == "content.xml" for name in names):
+            return "spreadsheet"
+        raise TableError(f"{path} is an archive", hint="unpack it, and prepare the file or folder in it")
+    return "text"
+
+
+def verdict_on(path: Path) -> Verdict:
+    """Return whether a text file has a table, has none, or may have one. A file that cannot be read has none."""
+    if _unpacked(path).suffix.lower() in TEXT_ENDINGS:
+        return "table"
+    try:
+        start = _read(path, _PEEK_BYTES)
+        # The last line may be incomplete. Characters of UTF-16 have two bytes.
+        end = start.rfind(b"\n") & ~1 if len(start) == _PEEK_BYTES else len(start)
+        text = decode(start[:end]).text
+    except (*_UNREADABLE, UnicodeError):
+        return "text"
+    if is_arff(text) or _RECORDS.match(text) or _FASTTEXT.match(text):
+        return "table"
+    text, _ = without_comments(text)
+    return "table" if is_libsvm(text) else "text" if is_chat(text) else judge(text)
+
+
+def read_text_table(path: Path, *, encoding: str | None = None) -> Table:
+    """Read the table of a text file. Raise TableError if the file cannot be read, is too large or has no table."""
+    try:
+        content = _read(path, MAX_BYTES + 1) if path.stat().st_size <= MAX_BYTES else None
+    except _UNREADABLE as error:
+        raise TableError(f"cannot read {path}: {getattr(error, 'strerror', None) or error}") from error
+    if content is None or len(content) > MAX_BYTES:
+        raise TableError(
+            f"{path} has more than {MAX_BYTES >> 30} GiB", hint="save it as Parquet, or as several files in a folder"
+        )
+    try:
+        text, note = decode(content, encoding)
+    except (UnicodeError, LookupError) as error:
+        raise TableError(f"cannot read {path}: {error}", hint="name its encoding, such as --encoding cp1250") from error
+    table = _table_of_text(path, text)
+    return table.noting(f"{path.name} {note}") if note else table
+
+
+def _table_of_text(path: Path, text: str) -> Table:
+    source, name = str(path), _unpacked(path)
+    if re.match(r"\s*<[!?]?[A-Za-z-]+[\s>]", text) and (name.suffix.lower() in TEXT_ENDINGS or "</" in text):
+        raise TableError(f"{path} is a web page", hint="open it in a spreadsheet program, and save it as .xlsx or .csv")
+    if name.suffix.lower() in _JSON or _RECORDS.match(text):
+        return read_json(source, text)
+    if is_arff(text):
+        return read_arff(source, text)
+    if _FASTTEXT.match(text):
+        return _read_labelled(source, text, _FASTTEXT)
+    text, notes = without_comments(text)
+    if name.suffix.lower() not in TEXT_ENDINGS and not is_libsvm(text) and begins_with_labels(text):
+        return _read_labelled(source, text, LABELLED).noting(*notes)
+    table = read_libsvm(source, text) if is_libsvm(text) else with_names(read_delimited(source, text), name)
+    return table.noting(*notes)
+
+
+def _read_labelled(source: str, text: str, pattern: re.Pattern[str]) -> Table:
+    """Return the columns `label` and `text` of lines such as `__label__spam Win a prize`."""
+    rows = {}
+    for number, line in enumerate(text.split("\n"), 1):
+        if match := pattern.fullmatch(line):
+            rows[number] = match
+        elif line.strip():
+            raise TableError(f"{source}, row {number} is not one label followed by a text", hint="keep one label a row")
+    columns = {name: as_column([row[name] for row in rows.values()]) for name in ("label", "text")}
+    return Table(source, columns, numbers=[*rows])
+
+
+def _unpacked(path: Path) -> Path:
+    """Return the name that a file has when it is not compressed."""
+    return path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path
+
+
+def _read(path: Path, size: int) -> bytes:
+    """Return at most `size` bytes of a file, after decompressing them."""
+    blocks: list[bytes] = []
+    with _COMPRESSED.get(path.suffix.lower(), open)(path, "rb") as stream:
+        # A single call would reserve memory for `size` bytes.
+        while size and (block := stream.read(min(size, 1 << 24))):
+            blocks.append(block)
+            size -= len(block)
+    return b"".join(blocks)
+
+
+def unpack_lists(table: Table) -> Table:
+    """Return a table in which columns of lists are arrays [n, numbers], or images uint8 [n, side, side].
+
+    A square number of whole numbers up to 255 is an image. Rows with an empty list are skipped. Lists of unequal length
+    stay text.
+    """
+    for name, column in table.columns.items():
+        first = next((cell for cell in column.tolist() if cell), None) if column.dtype == object else None
+        if not isinstance(first, str) or not _LIST.fullmatch(first.strip()):
+            continue
+        lists = [_numbers(cell) for cell in column.tolist()]
+        filled = np.array([len(numbers) > 0 for numbers in lists])
+        lengths = {len(numbers) for numbers in lists if len(numbers)}
+        if len(lengths) > 1:
+            note = f"{name} has lists of {min(lengths)} to {max(lengths)} numbers; a model needs equal lengths"
+            table = table.noting(note)
+            continue
+        if not filled.all():
+            table = table.noting(f"skipped {np.count_nonzero(~filled)} rows with an empty list in {name}").at(filled)
+        array = _as_image(np.stack([numbers for numbers in lists if len(numbers)]))
+        if array.ndim == 3:
+            table = table.noting(f"{name} has images of {array.shape[1]} x {array.shape[2]} pixels")
+        table = table.with_columns({**table.columns, name: array})
+    return table
+
+
+def _numbers(cell: object) -> NDArray[np.float32]:
+    """Return the numbers of a cell, or none if it is empty or has anything else."""
+    try:
+        return np.array(cell.translate(_SIGNS).split() if isinstance(cell, str) else (), np.float32)
+    except ValueError:
+        return np.empty(0, np.float32)
+
+
+def _as_image(lists: NDArray[np.float32]) -> NDArray[np.float32] | NDArray[np.uint8]:
+    side = math.isqrt(lists.shape[1])
+    if side * side != lists.shape[1] or side < _MIN_SIDE:
+        return lists
+    if lists.min() < 0 or lists.max() > 255 or np.any(lists % 1):
+        return lists
+    return lists.astype(np.uint8).reshape(-1, side, side)

@@ -1,0 +1,204 @@
+"""Read tables whose cells have types: spreadsheets, Parquet files, and datasets of Hugging Face.
+
+Spreadsheets are those of Excel (.xlsx, .xlsm, .xlsb, .xls) and OpenDocument (.ods). The library `datasets` saves a
+dataset with `save_to_disk`, as a folder with Arrow files and a JSON file that describes their columns.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import warnings
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fedbus.bus.process.installation import install_command
+from fedbus.data.errors import SourceMissingError, TableError
+from fedbus.data.formats.layout import SAMPLE_ROWS, find_layout, tidy_table
+from fedbus.data.formats.part_names import WHOLE, group_by_part
+from fedbus.data.tables.marks import is_index
+from fedbus.data.tables.table import Table, as_column, as_text
+from fedbus.data.wording import some_of
+
+_STATE, _FEATURES, _SPLITS = "state.json", "dataset_info.json", "dataset_dict.json"
+
+
+def read_spreadsheet(path: Path, *, sheet: str | None = None) -> Table:
+    """Return the columns of a sheet: the one named `sheet`, or the visible one with most rows.
+
+    Numbers, dates and truth values keep their type. Raises TableError if the file cannot be read or has no such sheet.
+    """
+    import python_calamine
+
+    try:
+        # The format is found in the content, because some files have the ending of another one.
+        with path.open("rb") as stream, python_calamine.CalamineWorkbook.from_filelike(stream) as book:
+            visible = [
+                found.name
+                for found in book.sheets_metadata
+                if found.typ == python_calamine.SheetTypeEnum.WorkSheet
+                and found.visible == python_calamine.SheetVisibleEnum.Visible
+            ]
+            if sheet is not None and sheet not in book.sheet_names:
+                raise TableError(
+                    f"{path} has no sheet {sheet!r}; it has {some_of(book.sheet_names, 20)}", hint="correct --sheet"
+                )
+            names = [sheet] if sheet is not None else visible or book.sheet_names
+            # A sheet may begin below its first row, which would change the numbers of the rows.
+            sheets = {name: book.get_sheet_by_name(name).to_python(skip_empty_area=False) for name in names}
+    except (python_calamine.CalamineError, OSError, ValueError) as error:
+        raise TableError(f"cannot read {path}: {error}", hint="open it and save it again as .xlsx or .csv") from error
+    chosen = max(sheets, key=lambda name: len(sheets[name]))
+    table = _sheet_table(str(path), sheets[chosen])
+    if len([rows for rows in sheets.values() if rows]) > 1:
+        note = (
+            f"{path.name} has {len(sheets)} sheets, and the longest was read: {chosen!r} (--sheet NAME reads another)"
+        )
+        table = replace(table, notes=(note, *table.notes))
+    return table
+
+
+def _sheet_table(source: str, rows: list[list[Any]]) -> Table:
+    layout = find_layout([[as_text(cell) or "" for cell in row] for row in rows[:SAMPLE_ROWS]])
+    if layout is None:
+        raise TableError(f"{source} has no rows", hint="check that the file was saved completely")
+    below = rows[layout.first :]
+    columns = []
+    for index in range(len(layout.names)):
+        cells = np.empty(len(below), object)
+        cells[:] = [row[index] for row in below]
+        columns.append(cells)
+    table = tidy_table(source, columns, layout, row=layout.first + 1)
+    return table.with_columns({name: as_column(cells.tolist()) for name, cells in table.columns.items()})
+
+
+def read_parquet(path: Path) -> Table:
+    """Return the columns of a Parquet file, with the class names that the library `datasets` stores in it.
+
+    Raises SourceMissingError without polars, and TableError if the file cannot be read.
+    """
+    try:
+        import polars
+    except ImportError as error:
+        raise SourceMissingError(
+            "reading Parquet files needs polars", hint=install_command("fedbus[parquet]")
+        ) from error
+    try:
+        frame = polars.read_parquet(path)
+        metadata = polars.read_parquet_metadata(path)
+        features = json.loads(metadata.get("huggingface", "{}")).get("info", {}).get("features", {})
+    except (polars.exceptions.PolarsError, OSError, ValueError) as error:
+        raise TableError(f"cannot read {path}: {error}", hint="write the file again, or as CSV") from error
+    return Table(
+        str(path),
+        {column.name: _parquet_column(column) for column in frame},
+        classes=class_names(features),
+        nameless=frozenset(filter(is_index, frame.columns)),
+    )
+
+
+def class_names(features: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
+    """Return the class names of each column of class ids, from the features of a dataset of the library `datasets`."""
+    return {
+        name: tuple(feature["names"])
+        for name, feature in features.items()
+        if isinstance(feature, Mapping) and feature.get("_type") == "ClassLabel"
+    }
+
+
+def _parquet_column(column: Any) -> Any:
+    if column.dtype.is_numeric() and not column.dtype.is_decimal():
+        # Missing integers become NaN.
+        return column.to_numpy()
+    return as_column(column.to_list())
+
+
+def is_saved(folder: Path) -> bool:
+    """Return whether the folder has the files of `save_to_disk`."""
+    return (folder / _SPLITS).is_file() or ((folder / _STATE).is_file() and (folder / _FEATURES).is_file())
+
+
+def read_saved(folder: Path) -> dict[str, Table]:
+    """Return the columns of a saved dataset, by part. Images are Python dictionaries with `bytes` or `path`.
+
+    Raises TableError if the folder cannot be read, or if its splits are not one each for training and evaluation.
+    Raises SourceMissingError without nanoarrow.
+    """
+    if not (folder / _SPLITS).is_file():
+        return {WHOLE: _read_split(folder)}
+    splits = [name for name in _json(folder / _SPLITS).get("splits", []) if Path(name).name == name != ".."]
+    groups = {WHOLE: splits} if len(splits) == 1 else {**group_by_part(splits), WHOLE: []}
+    if max(map(len, groups.values())) != 1:
+        raise TableError(
+            f"{folder} has several splits: {some_of(splits)}",
+            hint=f"choose one of them: {folder}/SPLIT, and another one with --held-out",
+        )
+    return {part: _read_split(folder / names[0]) for part, names in groups.items() if names}
+
+
+def _read_split(folder: Path) -> Table:
+    features = _json(folder / _FEATURES).get("features") or {}
+    files = [folder / file["filename"] for file in _json(folder / _STATE).get("_data_files", [])]
+    batches = [batch for file in files for batch in _batches(file)]
+    if not batches:
+        raise TableError(f"{folder} has no rows")
+    columns = {name: np.concatenate([batch[name] for batch in batches]) for name in batches[0]}
+    pixels = {name: column.astype(np.uint8) for name, column in columns.items() if _is_pixels(features.get(name))}
+    return Table(
+        str(folder),
+        {**columns, **pixels},
+        classes=class_names(features),
+    )
+
+
+def _batches(file: Path) -> Iterator[dict[str, Any]]:
+    """Yield the record batches of an Arrow stream, as arrays by column.
+
+    nanoarrow needs a fiftieth of pyarrow's disk space. But a damaged file can crash the process: with nanoarrow 0.9.0,
+    about one in 1,600 files with one changed byte did. So read only trusted files.
+    """
+    try:
+        import nanoarrow
+    except ImportError as error:
+        raise SourceMissingError(
+            "reading a folder saved by the library datasets needs nanoarrow", hint=install_command("fedbus[arrow]")
+        ) from error
+    try:
+        with nanoarrow.ArrayStream.from_path(str(file)) as stream:
+            for batch in stream:
+                names = [column.name for column in batch.schema.fields]
+                yield {name: _arrow_column(batch.child(index)) for index, name in enumerate(names)}
+    except (OSError, ValueError, RuntimeError) as error:
+        raise TableError(f"cannot read {file}: {error}", hint="save the dataset again") from error
+
+
+def _arrow_column(column: Any) -> Any:
+    with warnings.catch_warnings():
+        # `datasets` saves arrays of two and more axes as extension types. nanoarrow warns that it reads them as lists,
+        # which the code below converts.
+        warnings.simplefilter("ignore")
+        values = column.to_pylist()
+    if values and isinstance(values[0], int | float | list):
+        with contextlib.suppress(ValueError, TypeError):
+            return np.array(values)
+    objects = np.empty(len(values), object)
+    objects[:] = values
+    return objects
+
+
+def _is_pixels(feature: Any) -> bool:
+    return isinstance(feature, dict) and feature.get("_type") in ("Array2D", "Array3D") and feature["dtype"] == "uint8"
+
+
+def _json(path: Path) -> dict[str, Any]:
+    try:
+        content = json.loads(path.read_text(encoding="utf-8"))
+    except (OSError, ValueError, RecursionError) as error:
+        raise TableError(f"cannot read {path}: {error}", hint="save the dataset again") from error
+    if not isinstance(content, dict):
+        raise TableError(f"{path} is not a JSON object", hint="save the dataset again")
+    return content

@@ -1,0 +1,1 @@
+"""Images: decode and resize them, write them into a dataset, and find duplicates."""

@@ -1,0 +1,282 @@
+"""Decode image files with Pillow, and resize them for a model.
+
+Grey images with more than 8 bits per pixel, such as X-rays, are scaled to 8 bits, with one range for all of a source.
+"""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import cache
+from math import floor
+from pathlib import Path
+from typing import IO, Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image, ImageOps, UnidentifiedImageError
+from PIL.JpegImagePlugin import JpegImageFile
+
+from fedbus.data.errors import ImageFileError
+from fedbus.data.image_format import GreyRange, ImageFormat
+from fedbus.data.image_format import Resizing as Resizing
+
+MAX_PIXELS = 90_000_000
+"""Images with more pixels are rejected, except JPEG files. 90 megapixels take 360 MB when they are decoded."""
+MAX_JPEG_PIXELS = 500_000_000
+"""Maximum pixels of a JPEG file, which can be reduced while it is decoded. Phones take photos of up to 200 megapixels.
+500 megapixels take about two seconds, although such a file can have less than 10 MB."""
+_WHOLE_PIXELS = 50_000_000
+"""Images with more pixels are reduced by a whole number as early as possible, because later steps need copies."""
+_SMALLER = f"make the image smaller, or save it as JPEG, which may have {MAX_JPEG_PIXELS:,}"
+_TRANSPARENT = {"RGBA", "LA", "PA", "RGBa", "La"}
+"""Pillow's modes with an alpha channel."""
+_GREY = {"1", "L", "LA", "La", "I", "F", "I;16", "I;16L", "I;16B", "I;16N"}
+"""Pillow's modes without colours."""
+_EXTERNAL = {"EPS"}
+"""Formats for which Pillow starts an external program."""
+_MODES = {"I", "I;16", "I;16L", "I;16B", "I;16N", "F"}
+"""Pillow's modes for grey images with more than 8 bits per pixel."""
+_ROWS = 256
+"""Rows that are scaled at once, which bounds the memory for floating-point copies."""
+_NO_MEASUREMENT = 1e30
+"""Larger values mark pixels without a measurement, such as -3.4e38 in images of the earth."""
+
+
+def read_image(
+    source: Path | IO[bytes],
+    target: ImageFormat,
+    resizing: Resizing,
+    *,
+    grey_range: Callable[[], GreyRange] | None = None,
+) -> NDArray[np.uint8]:
+    """Decode an image and return it as uint8 [height, width, channels].
+
+    The image is rotated according to its EXIF orientation. Transparent pixels become white. Of an animation, the first
+    frame is used. If the image has more than 8 bits per pixel, `grey_range` is called for the values of black and
+    white. By default, they follow from this image alone.
+
+    Raises ImageFileError with a short reason if the source is not an image, is damaged or too large, or has a format
+    for which Pillow starts an external program.
+    """
+    with _opened(source) as image:
+        return _resized(_eight_bits(_upright(image), grey_range), target, resizing)
+
+
+def open_upright(source: Path | IO[bytes]) -> tuple[Image.Image, tuple[int, int]]:
+    """Decode an image as RGB, otherwise like `read_image`, and return it with the width and height of the original.
+
+    The returned image is smaller than the original if that has more than 50 megapixels.
+
+    Raises ImageFileError in the same cases as `read_image`.
+    """
+    with _opened(source) as image:
+        width, height = image.size
+        upright = _upright(image)
+        if (upright.width < upright.height) != (width < height):
+            width, height = height, width
+        return _with_channels(_eight_bits(upright, None), 3), (width, height)
+
+
+def read_levels(source: Path | IO[bytes]) -> Levels | None:
+    """Return the lowest and highest value of an image with more than 8 bits per pixel.
+
+    Return `None` for other images, without reading their pixels. Raises ImageFileError in the same cases as
+    `read_image`.
+    """
+    with _opened(source) as image:
+        return levels_of(image) if is_deep(image) else None
+
+
+def read_shape(source: Path | IO[bytes]) -> tuple[int, int]:
+    """Return the shorter side of an image in pixels, and its channels: 1 if it is grey, else 3. Pixels are not decoded.
+
+    Raises ImageFileError in the same cases as `read_image`, except if only the pixels are damaged.
+    """
+    with _opened(source) as image:
+        return min(image.size), 1 if image.mode in _GREY else 3
+
+
+@cache
+def image_suffixes() -> frozenset[str]:
+    """Return the file name endings of images, in lower case and with the dot."""
+    _register_heif()
+    return frozenset(suffix for suffix, name in Image.registered_extensions().items() if name in Image.OPEN)
+
+
+@cache
+def _register_heif() -> None:
+    """Let Pillow read HEIC and HEIF photos."""
+    # The import takes 0.1 s, and only preparing images needs it.
+    import pi_heif
+
+    pi_heif.register_heif_opener()
+
+
+@contextmanager
+def _opened(source: Path | IO[bytes]) -> Iterator[Image.Image]:
+    """Open an image, and raise ImageFileError for any problem with it, also while it is decoded in the block."""
+    _register_heif()
+    try:
+        with warnings.catch_warnings():
+            # Pillow warns of damaged metadata, which is not used, and of decompression bombs, which are rejected below.
+            warnings.simplefilter("ignore")
+            with _open(source) as image:
+                _check_size(image)
+                yield image
+    except ImageFileError:
+        raise
+    except UnidentifiedImageError:
+        raise ImageFileError("not an image that Pillow can read") from None
+    except Image.DecompressionBombError:
+        raise ImageFileError(f"more than {MAX_PIXELS:,} pixels; {_SMALLER}") from None
+    except Exception as error:
+        # Pillow's decoders raise many types of exceptions for damaged files.
+        raise ImageFileError(f"damaged: {error or type(error).__name__}"[:300]) from error
+
+
+def _open(source: Path | IO[bytes]) -> Image.Image:
+    try:
+        return Image.open(source)
+    except Image.DecompressionBombError:
+        # Pillow rejects all images of this size. Open JPEG files without its check.
+        if not isinstance(source, Path):
+            source.seek(0)
+        try:
+            return JpegImageFile(source)
+        except SyntaxError:
+            pass
+        raise
+
+
+def _check_size(image: Image.Image) -> None:
+    width, height = image.size
+    # A progressive JPEG file can only be decoded in full.
+    jpeg = image.format in ("JPEG", "MPO") and not image.info.get("progressive")
+    if width * height > (MAX_JPEG_PIXELS if jpeg else MAX_PIXELS):
+        limit = f"more than {MAX_JPEG_PIXELS:,}" if jpeg else f"more than {MAX_PIXELS:,}; {_SMALLER}"
+        raise ImageFileError(f"{width}x{height} pixels are {limit}")
+    if not width or not height:
+        raise ImageFileError("no pixels")
+    if image.format in _EXTERNAL:
+        raise ImageFileError(f"{image.format} files need an external program; convert them first")
+
+
+def _upright(image: Image.Image) -> Image.Image:
+    """Decode an image and rotate it upright. A very large JPEG image is reduced while it is decoded."""
+    if (factor := _reduction(image)) > 1 and isinstance(image, JpegImageFile):
+        image.draft(None, (image.width // factor, image.height // factor))
+    ImageOps.exif_transpose(image, in_place=True)
+    return image
+
+
+def _eight_bits(image: Image.Image, grey_range: Callable[[], GreyRange] | None) -> Image.Image:
+    """Convert an image to 8 bits per channel, and reduce it if it is very large."""
+    if is_deep(image):
+        # Pillow's own conversion would clip at 255.
+        image = to_eight_bits(image, levels_of(image).range() if grey_range is None else grey_range())
+    if (factor := _reduction(image)) > 1:
+        # The colours of a palette have no averages.
+        mode = "RGBA" if _has_transparency(image) else "L" if image.mode in ("1", "L") else "RGB"
+        image = (image if image.mode == mode else image.convert(mode)).reduce(factor)
+    return image
+
+
+def _reduction(image: Image.Image) -> int:
+    """Return the factor by which a very large image is reduced: 1, 2, 4 or 8."""
+    return next(factor for factor in (1, 2, 4, 8) if image.width * image.height <= _WHOLE_PIXELS * factor**2)
+
+
+def _resized(image: Image.Image, target: ImageFormat, resizing: Resizing) -> NDArray[np.uint8]:
+    image = _with_channels(image, target.channels)
+    (width, height), (left, top) = placement(image.size, target, resizing)
+    if width * height > MAX_PIXELS:
+        raise ImageFileError(f"{image.width}x{image.height} pixels are too far from a square; crop the image")
+    if image.size != (width, height):
+        image = image.resize((width, height), Image.Resampling(resizing.resample))
+    if (width, height) != (target.width, target.height):
+        # Where the image is smaller than the crop, Pillow adds black pixels.
+        image = image.crop((left, top, left + target.width, top + target.height))
+    return np.asarray(image, dtype=np.uint8).reshape(target.height, target.width, target.channels).copy()
+
+
+def placement(
+    size: tuple[int, int], target: ImageFormat, resizing: Resizing
+) -> tuple[tuple[int, int], tuple[int, int]]:
+    """Return the width and height to resize an image to, and the left and top of the part to crop.
+
+    `size` is the width and height of the image.
+    """
+    half = round if resizing.rounded == "crop" else floor
+    if resizing.shortest_edge is not None:
+        edge, short = resizing.shortest_edge, min(size)
+        along = round if resizing.rounded == "edge" else floor
+        width, height = (along(edge * side / short) for side in size)
+    else:
+        height, width = resizing.whole or (target.height, target.width)
+    return (width, height), (half((width - target.width) / 2), half((height - target.height) / 2))
+
+
+def _with_channels(image: Image.Image, channels: int) -> Image.Image:
+    if _has_transparency(image):
+        layer = image.convert("RGBA")
+        background = Image.new("RGBA", layer.size, "white")
+        image = Image.alpha_composite(background, layer)
+    return image.convert("L" if channels == 1 else "RGB")
+
+
+def _has_transparency(image: Image.Image) -> bool:
+    return image.mode in _TRANSPARENT or "transparency" in image.info
+
+
+class Levels(NamedTuple):
+    """The lowest and the highest value of one or several images, and whether all their values are whole numbers."""
+
+    lowest: float
+    highest: float
+    whole: bool
+
+    def merge(self, other: Levels) -> Levels:
+        """Return the levels of the images of both."""
+        lowest, highest = min(self.lowest, other.lowest), max(self.highest, other.highest)
+        return Levels(lowest, highest, self.whole and other.whole)
+
+    def range(self) -> GreyRange:
+        """Return the range for images with these levels.
+
+        Whole numbers from 0 on use all values of their number of bits: 4095 is white for an X-ray with 12 bits. Other
+        values, such as those of computed tomography, use the range from the lowest to the highest.
+        """
+        if self.whole and self.lowest >= 0:
+            return GreyRange(black=0, white=2 ** max(8, int(self.highest).bit_length()) - 1)
+        if self.lowest < self.highest:
+            return GreyRange(black=self.lowest, white=self.highest)
+        # The images have a single value, which is bright if it is close to 1.
+        return GreyRange(black=min(0, self.lowest), white=max(1, self.highest))
+
+
+def is_deep(image: Image.Image) -> bool:
+    """Return whether the image has more than 8 bits per pixel. Its pixels are not read."""
+    return image.mode in _MODES
+
+
+def levels_of(image: Image.Image) -> Levels:
+    """Return the lowest and highest value of an image. Missing measurements do not count."""
+    pixels = np.asarray(image)
+    if pixels.dtype.kind != "f":
+        return Levels(int(pixels.min()), int(pixels.max()), True)
+    measured = pixels[np.abs(pixels) < _NO_MEASUREMENT]
+    return Levels(float(measured.min()), float(measured.max()), False) if measured.size else Levels(0, 0, False)
+
+
+def to_eight_bits(image: Image.Image, grey_range: GreyRange) -> Image.Image:
+    """Scale a deep image to 8 bits. Pixels without a measurement become black."""
+    pixels: NDArray[Any] = np.asarray(image)
+    scaled = np.empty(pixels.shape, np.uint8)
+    factor = 255 / (grey_range.white - grey_range.black)
+    for first in range(0, len(pixels), _ROWS):
+        values = pixels[first : first + _ROWS].astype(np.float64)
+        values[~(np.abs(values) < _NO_MEASUREMENT)] = grey_range.black
+        scaled[first : first + _ROWS] = np.clip(np.rint((values - grey_range.black) * factor), 0, 255)
+    return Image.fromarray(scaled)

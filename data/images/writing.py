@@ -1,0 +1,387 @@
+"""Choose a format for images, and decode them into a dataset folder.
+
+The folder is written in steps, so that an interrupted preparation can be continued.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import stat
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import count
+from pathlib import Path
+from typing import IO, Literal
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.bus.schemas.values import MAX_CLASS_NAME
+from fedbus.data.class_names import ClassLookup
+from fedbus.data.dataset import (
+    JOURNAL_NAME,
+    MANIFEST_NAME,
+    MAX_ID,
+    MAX_SOURCE,
+    DatasetManifest,
+    DatasetPart,
+    ImageEntry,
+    SkippedEntry,
+    read_manifest,
+    write_manifest,
+    write_part,
+)
+from fedbus.data.errors import ImageFileError, PreparationError
+from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, as_size
+from fedbus.data.images.decoding import Levels, open_upright, read_image, read_levels, read_shape
+from fedbus.data.wording import some_of
+
+FLUSH_BYTES = 16 * 1024 * 1024
+"""Bytes of decoded images that are collected before they are written."""
+_GROWTH = 1.05
+"""Growth of the number of images after which the journal is written again. Writing it with every file would take most
+of the time for 100,000 images. A crash loses a twentieth of the images, or `FLUSH_BYTES` if these are more."""
+PHOTO_SIZE = 64
+"""Maximum pixels per side of photos. A user's twenty examples then have 250 KB, and a step takes milliseconds on a
+phone."""
+LONG_SIDE = 256
+"""Maximum pixels of the longer side of oblong images. Spectrograms often have 64 to 256 positions in time."""
+_LONGER_THAN_PHOTOS = 1.8
+"""Images are not photos if the longer side is this many times the shorter one. Photos have up to 16:9."""
+_MEASURED = 50
+"""Number of images whose size is measured."""
+
+
+@dataclass(frozen=True)
+class ImageSource:
+    """An image to prepare: its unique name, its class and user if known, and a function that opens it."""
+
+    name: str
+    label: str | None
+    open: Callable[[], contextlib.AbstractContextManager[Path | IO[bytes]]]
+    user: str | None = None
+
+
+@dataclass(frozen=True)
+class Target:
+    """Format and metadata of the dataset to create.
+
+    Attributes:
+        classes: class names. If `None`, all labels that occur become classes.
+        grey_range: range of another dataset with which the new one is used together. If `None`, it follows from the
+            new images.
+    """
+
+    image: ImageFormat
+    resizing: Resizing
+    classes: tuple[str, ...] | None = None
+    name: str = "pictures"
+    licence: str = "unknown"
+    grey_range: GreyRange | None = None
+
+
+def prepare(
+    sources: Sequence[ImageSource],
+    directory: Path,
+    target: Target,
+    *,
+    progress: Callable[[int], None] = lambda done: None,
+) -> DatasetManifest:
+    """Write the images of the sources into a dataset folder, and return its manifest.
+
+    If the folder already has a complete or interrupted dataset in this format, only images with new names are added,
+    and images that were skipped before are tried again. A changed file with the same name is not read again, but its
+    label and user are updated. If the dataset has another format, or an image without a source, all images are prepared
+    again. An earlier dataset stays as it is until the new one is complete.
+
+    Images that cannot be read are listed as skipped. `progress` is called with the number of sources handled so far. It
+    starts again at 1 if there are images with more than 8 bits per pixel, which are read twice to find their range.
+
+    Raises PreparationError if the folder has a dataset of another source in another format or with other classes. Also
+    raises it if no image can be read.
+    """
+    by_name = {source.name: source for source in sources}
+    earlier = _read_earlier(directory)
+    for manifest in earlier.values():
+        _check_replaceable(directory, manifest, target, by_name)
+    start = next((name for name in earlier if _can_continue(earlier[name], target, by_name)), None)
+    old_files = {part.path for manifest in earlier.values() for part in manifest.parts}
+    preparation = _Preparation(directory, target, sources, progress, used_files=set(old_files))
+    if start is not None:
+        preparation.continue_from(earlier[start], by_name)
+    try:
+        for done, source in enumerate(sources, 1):
+            preparation.add(source)
+            progress(done)
+    except BaseException:
+        # Keep the images that were decoded before an interruption.
+        preparation.flush(last=True)
+        raise
+    preparation.flush()
+    manifest = preparation.manifest()
+    if not manifest.images:
+        raise PreparationError(
+            f"none of the {len(sources)} files is a readable image{_first_reason(manifest.skipped)}",
+            hint="a folder counts as text only if all its files are UTF-8 text and none is empty",
+        )
+    write_manifest(directory / MANIFEST_NAME, manifest)
+    for path in old_files.difference(part.path for part in manifest.parts):
+        (directory / path).unlink(missing_ok=True)
+    (directory / JOURNAL_NAME).unlink(missing_ok=True)
+    return manifest
+
+
+def labelled_as(
+    sources: Iterable[ImageSource], classes: Sequence[str]
+) -> tuple[list[ImageSource], dict[str, tuple[str, ...]]]:
+    """Replace the labels of the sources by the matching names in `classes`, ignoring case if necessary.
+
+    Return the sources, and the labels that match no class or several, each with its matches. Sources with such a label
+    become unlabelled.
+    """
+    lookup = ClassLookup(classes)
+    labelled, unclear = [], {}
+    for source in sources:
+        matches = () if source.label is None else lookup.find(source.label)
+        if source.label is not None and len(matches) != 1:
+            unclear[source.label] = matches
+        labelled.append(replace(source, label=matches[0] if len(matches) == 1 else None))
+    return labelled, dict(sorted(unclear.items()))
+
+
+def opener(path: Path, problem: str = "") -> Callable[[], contextlib.AbstractContextManager[Path | IO[bytes]]]:
+    """Return a function that opens an image file, or raises ImageFileError with `problem` or why it cannot be read."""
+    return partial(_open_file, path, problem)
+
+
+@contextlib.contextmanager
+def _open_file(path: Path, problem: str) -> Iterator[Path | IO[bytes]]:
+    if problem:
+        raise ImageFileError(problem)
+    try:
+        status = path.stat()
+    except OSError as error:
+        raise ImageFileError(f"cannot be read: {error.strerror}") from error
+    # Reading a pipe or a device could block forever.
+    if not stat.S_ISREG(status.st_mode):
+        raise ImageFileError("not a regular file")
+    if status.st_size == 0:
+        raise ImageFileError("empty file")
+    yield path
+
+
+def _first_reason(skipped: Sequence[SkippedEntry]) -> str:
+    return f"; {skipped[0].source}: {skipped[0].reason}" if skipped else ""
+
+
+def _read_earlier(directory: Path) -> dict[str, DatasetManifest]:
+    """Return the manifests of an interrupted and of a complete dataset in the folder, by file name, if they exist."""
+    paths = (directory / JOURNAL_NAME, directory / MANIFEST_NAME)
+    return {path.name: read_manifest(path) for path in paths if path.exists()}
+
+
+def _check_replaceable(
+    directory: Path, earlier: DatasetManifest, target: Target, sources: Mapping[str, ImageSource]
+) -> None:
+    """Raise PreparationError if the folder has a different dataset that cannot be prepared again from these sources."""
+    if earlier.name == target.name and any(entry.source in sources for entry in earlier.images):
+        return
+    if differences := _differences(earlier, target):
+        raise PreparationError(
+            f"{directory} already has a different dataset: {'; '.join(differences)}", hint="write to another folder"
+        )
+
+
+def _can_continue(earlier: DatasetManifest, target: Target, sources: Mapping[str, ImageSource]) -> bool:
+    """Return whether the images of an earlier dataset can be kept, so that only new ones have to be added."""
+    if (earlier.image, earlier.resizing) != (target.image, target.resizing):
+        return False
+    if any(entry.source not in sources for entry in earlier.images):
+        return False
+    if earlier.grey_range is not None or not earlier.images:
+        return target.grey_range in (None, earlier.grey_range)
+    # Without a range, images with more than 8 bits per pixel have been scaled one by one. One file shows what they are.
+    with contextlib.suppress(ImageFileError), sources[earlier.images[0].source].open() as opened:
+        return read_levels(opened) is None
+    return True
+
+
+def _differences(existing: DatasetManifest, target: Target) -> list[str]:
+    """Describe why images for `target` cannot be added to an existing dataset. Return an empty list if they can."""
+    differences = []
+    if existing.image is None:
+        return [f"{existing.form}, not images"]
+    old, new = existing.image, target.image
+    if isinstance(old.size, int) and isinstance(new.size, int):
+        if old.size != new.size:
+            differences.append(f"images with {old.size} pixels per side, not {new.size}")
+    elif old.size != new.size:
+        differences.append(f"images of {old.height} x {old.width} pixels, not {new.height} x {new.width}")
+    if old.channels != new.channels:
+        differences.append(f"images with {old.channels} channels, not {new.channels}")
+    if target.classes is None or existing.classes == target.classes:
+        return differences
+    if extra := [name for name in existing.classes if name not in target.classes]:
+        differences.append(f"it has classes that the model lacks: {some_of(extra)}")
+    if missing := [name for name in target.classes if name not in existing.classes]:
+        differences.append(f"it lacks classes of the model: {some_of(missing)}")
+    return differences or ["the same classes in another order"]
+
+
+@dataclass
+class _Preparation:
+    """A preparation in progress: the entries and files so far, and the decoded images for the next file."""
+
+    directory: Path
+    target: Target
+    sources: Sequence[ImageSource]
+    progress: Callable[[int], None]
+    used_files: set[str]
+    grey_range: GreyRange | None = None
+    entries: list[ImageEntry] = field(default_factory=list)
+    names: set[str] = field(default_factory=set)
+    parts: list[DatasetPart] = field(default_factory=list)
+    skipped: list[SkippedEntry] = field(default_factory=list)
+    pending: list[NDArray[np.uint8]] = field(default_factory=list)
+    listed: int = 0
+
+    def __post_init__(self) -> None:
+        self.grey_range = self.target.grey_range
+
+    def continue_from(self, earlier: DatasetManifest, sources: Mapping[str, ImageSource]) -> None:
+        """Keep the images of an earlier dataset, with the labels and users that the sources have."""
+        for entry in earlier.images:
+            source = sources[entry.source]
+            if (entry.label, entry.user) != (source.label, source.user):
+                entry = entry.model_copy(update={"label": source.label, "user": source.user})
+            self.entries.append(entry)
+        self.names = {entry.source for entry in self.entries}
+        self.parts = list(earlier.parts)
+        self.grey_range = earlier.grey_range or self.grey_range
+
+    def add(self, source: ImageSource) -> None:
+        """Decode the image of a source if it is new, or list the source as skipped."""
+        if source.name in self.names:
+            return
+        try:
+            if not 0 < len(source.name) <= MAX_ID:
+                raise ImageFileError(f"its name has {len(source.name)} characters; 1 to {MAX_ID} are allowed")
+            if source.label is not None and len(source.label) > MAX_CLASS_NAME:
+                raise ImageFileError(f"its class name has {len(source.label)} characters; {MAX_CLASS_NAME} are allowed")
+            with source.open() as opened:
+                image = read_image(opened, self.target.image, self.target.resizing, grey_range=self.common_range)
+        except ImageFileError as error:
+            self.skipped.append(SkippedEntry(source=source.name[:MAX_SOURCE], reason=error.message))
+            return
+        self.entries.append(ImageEntry(id=source.name, source=source.name, label=source.label, user=source.user))
+        self.names.add(source.name)
+        self.pending.append(image)
+        if len(self.pending) * self.target.image.bytes >= FLUSH_BYTES:
+            self.flush()
+
+    def common_range(self) -> GreyRange:
+        """Return the range of all images with more than 8 bits per pixel. The first call reads them."""
+        if self.grey_range is None:
+            common: Levels | None = None
+            for done, source in enumerate(self.sources, 1):
+                with contextlib.suppress(ImageFileError), source.open() as opened:
+                    levels = read_levels(opened)
+                    common = levels if common is None else common if levels is None else common.merge(levels)
+                self.progress(done)
+            if common is None:
+                raise ImageFileError("changed while it was read")
+            self.grey_range = common.range()
+        return self.grey_range
+
+    def flush(self, *, last: bool = False) -> None:
+        """Write the pending images into a new file, and list them in the journal now and then, or if `last` is set.
+
+        An interrupted preparation continues from the journal, which is a manifest of the images so far.
+        """
+        if self.pending:
+            self.directory.mkdir(parents=True, exist_ok=True)
+            first = len(self.entries) - len(self.pending)
+            numbers = (number for number in count() if f"images-{number:05d}.safetensors" not in self.used_files)
+            self.parts.append(write_part(self.directory, next(numbers), first, np.stack(self.pending)))
+            self.used_files.add(self.parts[-1].path)
+            self.pending = []
+        if len(self.entries) > self.listed * (1 if last else _GROWTH):
+            write_manifest(self.directory / JOURNAL_NAME, self.manifest())
+            self.listed = len(self.entries)
+
+    def manifest(self) -> DatasetManifest:
+        """Return the manifest of the images so far."""
+        classes = self.target.classes
+        if classes is None:
+            classes = tuple(sorted({entry.label for entry in self.entries if entry.label is not None}))
+        return DatasetManifest(
+            name=self.target.name,
+            licence=self.target.licence,
+            notice="",
+            image=self.target.image,
+            resizing=self.target.resizing,
+            grey_range=self.grey_range,
+            classes=classes,
+            images=tuple(self.entries),
+            skipped=tuple(self.skipped),
+            parts=tuple(self.parts),
+        )
+
+
+def photo_format(sources: Sequence[ImageSource]) -> ImageFormat:
+    """Return a square format that suits most of the images, and with which a small model trains quickly."""
+    shapes = list(_shapes(sources))
+    sides = sorted(side for side, _ in shapes) or [PHOTO_SIZE]
+    return ImageFormat(size=max(8, min(PHOTO_SIZE, sides[len(sides) // 2])), channels=_channels(shapes))
+
+
+def oblong_format(sources: Sequence[ImageSource]) -> ImageFormat | None:
+    """Return the format of images that all have one oblong shape, such as spectrograms, or `None` for photos.
+
+    The two axes of such images often have different meanings, and a square would blur the longer one. So they keep
+    their size, or only their proportions if they are larger than `LONG_SIDE`.
+    """
+    channels = _channels(list(_shapes(sources)))
+    common = None
+    for source in _sample(sources):
+        with suppress(ImageFileError), source.open() as opened:
+            _, (width, height) = open_upright(opened)
+            # The first photo ends the search, because decoding large photos takes long.
+            if common not in (None, (height, width)) or _is_photo(height, width, channels):
+                return None
+            common = height, width
+    if common is None:
+        return None
+    scale = min(1, LONG_SIDE / max(common))
+    height, width = (max(1, round(side * scale)) for side in common)
+    return ImageFormat(size=as_size(height, width), channels=channels)
+
+
+def is_larger(image: ImageFormat, than: ImageFormat) -> bool:
+    """Return whether images of one format have colours or pixels that those of the other format lack."""
+    return image.channels > than.channels or image.bytes // image.channels > than.bytes // than.channels
+
+
+def _is_photo(height: int, width: int, channels: int) -> bool:
+    """Return whether an image has the shape of a photo. Small grey images are photos only if they are square."""
+    long, short = max(height, width), min(height, width)
+    if channels == 1 and long <= LONG_SIDE:
+        return long == short
+    return long < _LONGER_THAN_PHOTOS * short
+
+
+def _sample(sources: Sequence[ImageSource]) -> Sequence[ImageSource]:
+    return sources[:: max(1, len(sources) // _MEASURED)]
+
+
+def _shapes(sources: Sequence[ImageSource]) -> Iterator[tuple[int, int]]:
+    """Yield the shorter side and the channels of some images."""
+    for source in _sample(sources):
+        with suppress(ImageFileError), source.open() as opened:
+            yield read_shape(opened)
+
+
+def _channels(shapes: Sequence[tuple[int, int]]) -> Literal[1, 3]:
+    return 1 if {channels for _, channels in shapes} == {1} else 3

@@ -1,0 +1,75 @@
+"""Show each user's examples by class, as a table or a heat map, and make names from datasets safe for matplotlib."""
+
+from __future__ import annotations
+
+import contextlib
+import warnings
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+from rich.table import Table
+
+MAX_COLUMNS = 20
+"""Maximum number of classes, and of users in an image, whose names are shown.
+
+With more classes, the table has no columns for them, and shows only how many classes each user has.
+"""
+
+
+def drawable(text: str, longest: int = 200) -> str:
+    """Return the text so that matplotlib draws it literally, cut to `longest` characters.
+
+    Control characters would make an SVG file invalid, and dollar signs would begin a formula.
+    """
+    plain = "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in " ".join(text.split()))
+    cut = plain if len(plain) <= longest else plain[: longest - 1] + "…"
+    return cut.replace("$", r"\$")
+
+
+@contextlib.contextmanager
+def without_glyph_warnings() -> Iterator[None]:
+    """Suppress matplotlib's warning for each character that the font lacks. It draws a box for such a character."""
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", r"Glyph \d+ ", UserWarning)
+        yield
+
+
+def counts_table(counts: NDArray[np.int64], users: Sequence[str], classes: Sequence[str]) -> Table:
+    """Return a table of int64 [users, classes] counts of examples, with totals."""
+    table = Table(box=None, header_style="bold")
+    table.add_column("user", no_wrap=True)
+    table.add_column("examples", justify="right")
+    table.add_column("classes", justify="right")
+    shown = len(classes) if len(classes) <= MAX_COLUMNS else 0
+    for name in classes[:shown]:
+        table.add_column(name, justify="right")
+    for user, row in zip([*users, "all"], [*counts, counts.sum(axis=0)], strict=True):
+        cells = [str(value) if value else "·" for value in row[:shown].tolist()]
+        table.add_row(user, str(row.sum()), str(np.count_nonzero(row)), *cells, end_section=user == "all")
+    return table
+
+
+def draw_counts(
+    counts: NDArray[np.int64], users: Sequence[str], classes: Sequence[str], path: Path, *, title: str
+) -> None:
+    """Draw int64 [users, classes] counts of examples as a PNG heat map with a row per user and a column per class."""
+    from matplotlib.backends.backend_agg import FigureCanvasAgg
+    from matplotlib.figure import Figure
+
+    rows, columns = counts.shape
+    figure = Figure(figsize=(min(16, 3 + 0.4 * columns), min(20, 2 + 0.16 * rows)), layout="constrained")
+    FigureCanvasAgg(figure)
+    axes = figure.add_subplot()
+    image = axes.imshow(counts, aspect="auto", cmap="Blues", vmin=0, interpolation="nearest")
+    axes.set_title(drawable(title))
+    axes.set_ylabel("user")
+    axes.set_xlabel("class")
+    if columns <= MAX_COLUMNS:
+        axes.set_xticks(range(columns), [drawable(name, longest=40) for name in classes], rotation=45, ha="right")
+    if rows <= MAX_COLUMNS:
+        axes.set_yticks(range(rows), users)
+    figure.colorbar(image, label="examples")
+    with without_glyph_warnings():
+        figure.savefig(path, format="png", dpi=110)

@@ -1,0 +1,292 @@
+"""Get images from a table, whose cells have their pixels, their encoded files, or the names of their files."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import os
+import re
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import islice, takewhile
+from pathlib import Path, PurePosixPath
+from typing import IO, Any
+
+from numpy.typing import NDArray
+
+from fedbus.bus.errors import FedbusError
+from fedbus.data.errors import ImageFileError, QuestionError, TableError
+from fedbus.data.examples import Examples
+from fedbus.data.file_access import files_below, is_hidden
+from fedbus.data.formats.table_files import ENDINGS, read_table
+from fedbus.data.images.decoding import image_suffixes
+from fedbus.data.images.writing import ImageSource, opener
+from fedbus.data.preparing.table_rows import row_entries
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import printable, short, some_of
+
+_PEEKED = 100
+"""Cells of a column that are read to find out whether they name files."""
+_FOLDERS = 100
+"""Maximum number of subfolders that are searched for images whose names in a table have no ending."""
+_TABLES, _TABLE_BYTES = 10, 1 << 24
+"""Maximum number of tables beside a folder of images that are read to find its labels, and their maximum size."""
+
+
+def file_column(table: Table, folder: Path) -> str | None:
+    """Return the name of the column that names image files in `folder` or below it, if there is one.
+
+    Most of its cells have the ending of an image. Or they are different names without an ending, and most of them
+    belong to images in `folder` or in one of the first folders below it.
+    """
+    suffixes = image_suffixes()
+    samples = {name: cells for name, column in table.columns.items() if (cells := _peek(column))}
+    for name, cells in samples.items():
+        if _most(cells, lambda cell: PurePosixPath(cell).suffix.lower() in suffixes):
+            return name
+    stems = _stems(folder) if samples else set()
+    for name, cells in samples.items():
+        if len(set(cells)) == len(cells) > 1 and _most(cells, lambda cell: _file_name(cell) in stems):
+            return name
+    return None
+
+
+def named_images(
+    table: Table,
+    files: str,
+    folder: Path,
+    *,
+    labels: Sequence[str | None],
+    users: Sequence[str | None],
+    without: Collection[str] = (),
+) -> list[ImageSource]:
+    """Return the images that a table names. Images that cannot be used come last, and are listed as skipped later.
+
+    Args:
+        table: the table.
+        files: the column with names of image files, with or without their folders and endings.
+        folder: the folder in which or below which the files are.
+        labels: the label of each row. If any row has one, images without a label are skipped.
+        users: the user of each row.
+        without: names of folders that are not searched.
+
+    Raises TableError if most files are missing, or if most images have several labels. Raises QuestionError if files in
+    several folders have the same name.
+    """
+    finder = _Finder(table.source, folder, without)
+    rows: defaultdict[str, list[int]] = defaultdict(list)
+    unusable: list[ImageSource] = []
+    missing: list[str] = []
+    for row, cell in enumerate(table.texts(files, "--column")):
+        if cell is None or not cell.strip():
+            unusable.append(_unusable(table.row(row), "the row names no file"))
+        elif path := finder.find(cell.strip()):
+            rows[path].append(row)
+        else:
+            missing.append(cell.strip())
+    if len(missing) > len(rows):
+        raise TableError(
+            f"{table.source} names images in the column {files}, but {len(missing)} of them are neither in "
+            f"{folder.absolute()} nor below it, such as {short(printable(missing[0]))}",
+            hint="put the table into the folder that contains the images",
+        )
+    unusable += [_unusable(name, f"there is no such file in {folder} or below it") for name in missing]
+    has_labels = any(label is not None for label in labels)
+    images, contradictions = [], []
+    for name, numbers in rows.items():
+        names = list(dict.fromkeys(label for number in numbers if (label := labels[number]) is not None))
+        if len(names) > 1:
+            contradictions.append(_unusable(name, f"rows give it different labels: {some_of(names)}"))
+        elif has_labels and not names:
+            unusable.append(_unusable(name, "its row has no label"))
+        else:
+            label = names[0] if names else None
+            images.append(ImageSource(printable(name), label, opener(folder / name), users[numbers[0]]))
+    if len(contradictions) > len(images):
+        raise TableError(
+            f"{table.source} gives most images several labels, such as {contradictions[0].name}",
+            hint="write one row for each image, or choose another column: --label COLUMN",
+        )
+    return [*images, *contradictions, *unusable]
+
+
+def table_of(images: Iterable[ImageSource], folder: Path) -> Path | None:
+    """Return a table in `folder` or beside it that names some of the images, if there is one."""
+    names = {_file_name(image.name) for image in images}
+    names |= {os.path.splitext(name)[0] for name in names}
+    for place in (folder, folder.absolute().parent):
+        with suppress(OSError), os.scandir(place) as entries:
+            tables = sorted(entry.path for entry in entries if os.path.splitext(entry.name.lower())[1] in ENDINGS)
+            for path in tables[:_TABLES]:
+                with suppress(FedbusError):
+                    table = read_table(Path(path)) if os.path.getsize(path) <= _TABLE_BYTES else None
+                    column = table and file_column(table, place)
+                    if table and column and not names.isdisjoint(map(_file_name, _peek(table.columns[column]))):
+                        return Path(path)
+    return None
+
+
+@dataclass(frozen=True)
+class _Finder:
+    """Finds the files that a table names. All paths are relative to the folder."""
+
+    source: str
+    folder: Path
+    without: Collection[str]
+
+    def find(self, name: str) -> str | None:
+        """Return the path of the file with this name, if it exists.
+
+        The name may lack folders or the ending, or begin with folders of another computer. Raises QuestionError if
+        files in several folders fit equally well.
+        """
+        parts = _parts(name)
+        if not parts:
+            return None
+        as_written = name.split("/")
+        if not {"", "..", *self.without}.intersection(as_written) and os.path.isfile(f"{self.folder}/{name}"):
+            return name.removeprefix("./")
+        stem = os.path.splitext(parts[-1])[0]
+        paths = self._names.get(parts[-1]) or self._stems.get(parts[-1]) or self._stems.get(stem) or []
+        if len(paths) > 1:
+            shared = [_shared_folders(path, parts) for path in paths]
+            paths = [path for path, count in zip(paths, shared, strict=True) if count == max(shared)]
+        if len(paths) > 1:
+            raise self._question(name, paths)
+        return paths[0] if paths else None
+
+    @cached_property
+    def _names(self) -> dict[str, list[str]]:
+        """All files by name, in lower case because other systems ignore it."""
+        names: defaultdict[str, list[str]] = defaultdict(list)
+        for file, problem in files_below(self.folder):
+            path = os.path.relpath(file, self.folder)
+            if not problem and not (self.without and set(path.split("/")[:-1]).intersection(self.without)):
+                names[file.name.lower()].append(path)
+        return dict(names)
+
+    @cached_property
+    def _stems(self) -> dict[str, list[str]]:
+        """All images by name without the ending."""
+        stems: defaultdict[str, list[str]] = defaultdict(list)
+        for name, paths in self._names.items():
+            stem, suffix = os.path.splitext(name)
+            if suffix in image_suffixes():
+                stems[stem] += paths
+        return dict(stems)
+
+    def _question(self, name: str, paths: Sequence[str]) -> TableError | QuestionError:
+        folders = [set(path.split("/")[:-1]) for path in paths]
+        choices = sorted(folders[0].union(*folders) - folders[0].intersection(*folders))
+        problem = f"{self.source} names {short(printable(name))}, which can be {some_of(paths)}"
+        if not choices:
+            return TableError(problem, hint="write the ending of the files into the table")
+        return QuestionError(
+            problem,
+            hint=f"leave out a folder, such as --without {choices[0]}, or write the folder of each file into the table",
+            option="without",
+            choices=tuple(choices),
+        )
+
+
+def _shared_folders(path: str, parts: Sequence[str]) -> tuple[int, bool]:
+    """Return how many folders at the end of both are the same, and whether these are all folders of the path."""
+    folders = path.lower().split("/")[:-1]
+    pairs = zip(reversed(folders), reversed(parts[:-1]), strict=False)
+    count = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
+    return count, count == len(folders)
+
+
+def _peek(column: NDArray[Any]) -> list[str]:
+    """Return the first cells of a column that are not empty, or no cells if they cannot be names of files."""
+    if column.ndim != 1 or column.dtype.kind not in "OUiu":
+        return []
+    cells = list(islice((cell for cell in column.tolist() if cell is not None and cell != ""), _PEEKED))
+    return [str(cell).strip() for cell in cells] if all(isinstance(cell, str | int) for cell in cells) else []
+
+
+def _most(cells: Sequence[str], condition: Callable[[str], bool]) -> bool:
+    return 2 * sum(map(condition, cells)) > len(cells)
+
+
+def _parts(name: str) -> list[str]:
+    """Return the folders and the name of a file in lower case, also if the path was written on Windows."""
+    return [part.lower() for part in re.split(r"[/\\]", name) if part not in ("", ".", "..")]
+
+
+def _file_name(path: str) -> str:
+    """Return the last part of a path in lower case."""
+    return _parts(path)[-1] if _parts(path) else ""
+
+
+def _stems(folder: Path) -> set[str]:
+    """Return the names without endings of the images in a folder and the first folders below it, in lower case."""
+    found: set[str] = set()
+    folders = [folder]
+    for path in folders:
+        with suppress(OSError), os.scandir(path) as entries:
+            for entry in entries:
+                stem, suffix = os.path.splitext(entry.name.lower())
+                if suffix in image_suffixes():
+                    found.add(stem)
+                elif len(folders) <= _FOLDERS and not is_hidden(entry.name) and entry.is_dir(follow_symlinks=False):
+                    folders.append(Path(entry.path))
+    return found
+
+
+def _unusable(name: str, reason: str) -> ImageSource:
+    return ImageSource(printable(name), None, opener(Path(name), reason))
+
+
+def image_column(table: Table) -> str | None:
+    """Return the name of the first column with encoded images, if there is one."""
+    for name, column in table.columns.items():
+        if column.dtype == object and len(column) and isinstance(column[0], dict) and "bytes" in column[0]:
+            return name
+    return None
+
+
+def image_sources(
+    table: Table, images: str, *, labels: Sequence[str | None], users: Sequence[str | None]
+) -> list[ImageSource]:
+    """Return the images of the column `images`, which are decoded later.
+
+    `labels` and `users` have one entry for each row.
+    """
+    return [
+        ImageSource(table.row(index), label, _opener(image), user)
+        for index, (image, label, user) in enumerate(
+            zip(table.column(images, "--column").tolist(), labels, users, strict=True)
+        )
+    ]
+
+
+def _opener(image: Any) -> Callable[[], contextlib.AbstractContextManager[Path | IO[bytes]]]:
+    @contextlib.contextmanager
+    def open_image() -> Iterator[Path | IO[bytes]]:
+        if image and image["bytes"]:
+            yield io.BytesIO(image["bytes"])
+        elif image and image["path"] and Path(image["path"]).is_file():
+            yield Path(image["path"])
+        else:
+            raise ImageFileError("the dataset has neither the image nor the path of an existing file")
+
+    return open_image
+
+
+def images_of(
+    table: Table,
+    pixels: str,
+    labels: Sequence[str | None],
+    users: Sequence[str | None],
+    classes: tuple[str, ...] | None = None,
+) -> Examples:
+    """Return the arrays uint8 [n, size, size] or [n, size, size, channels] of a column as images."""
+    arrays = table.columns[pixels]
+    images = arrays[..., None] if arrays.ndim == 3 else arrays
+    if images.shape[3] not in (1, 3):
+        raise TableError(f"{table.source} has images of {images.shape[1:]}; they must be grey or RGB")
+    return Examples(images, row_entries(table, range(len(table)), labels, users), classes)

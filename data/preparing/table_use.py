@@ -1,0 +1,187 @@
+"""Find out what a table is for: vectors of its columns, images, or texts to classify or to continue."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from shlex import quote
+from typing import Literal
+
+import numpy as np
+
+from fedbus.data.errors import QuestionError
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.table_images import file_column, image_column
+from fedbus.data.splits import MIN_USERS
+from fedbus.data.tables.content import UNIQUE_WORDS, Content, Contents, has_sentences, useless
+from fedbus.data.tables.label import find_label, label_choices, usual_label
+from fedbus.data.tables.notation import Notation, find_notation
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import Note, some_of
+
+TEXT = "text"
+"""Name of a column that has texts, however short they are."""
+USER = "user"
+"""Name of a column that has the users of labelled texts."""
+_PERSON = re.compile(
+    r"(patient|subject|participant|person|user|speaker|writer|author|customer|client)[\W_]*(id|no|nr|number|name|code)?\W*",
+    re.IGNORECASE,
+)
+"""Names of columns that usually identify persons."""
+
+
+@dataclass(frozen=True)
+class TableUse:
+    """What to make of a table.
+
+    Attributes:
+        kind: "rows" for vectors, "pixels" for arrays of images, "encoded" for image files in cells, "files" for names
+            of image files, "classified" for texts with a label, "continued" for texts without.
+        column: the column with the images or texts.
+        label: the column with the label. Vectors look for it later.
+        user: the column with the users of texts to classify, if its name shows it.
+    """
+
+    kind: Literal["rows", "pixels", "encoded", "files", "classified", "continued"]
+    column: str = ""
+    label: str | None = None
+    user: str | None = None
+
+
+def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) -> TableUse:
+    """Find out what a table is for, from its columns and the options.
+
+    Args:
+        table: the table.
+        options: options of the caller, such as the column with texts.
+        folder: folder of the table, in which it may name image files.
+        note: is called with what could be made of the table instead.
+
+    Raises QuestionError if the table has texts, and several columns may be their label.
+    """
+    if options.text is not None:
+        table.column(options.text, "--text")
+        if options.label is None:
+            return TableUse("continued", options.text)
+        return TableUse("classified", options.text, options.label, _user(table, options, note))
+    if images := image_column(table):
+        return TableUse("encoded", images, _label(table, options, images, note))
+    declared = _declared_label(table, options, note)
+    if options.column:
+        return TableUse("rows", label=declared)
+    if files := file_column(table, folder):
+        return TableUse("files", files, _label(table, options, files, note))
+    others = [name for name in table.columns if name not in (options.label, options.user, table.user, *options.without)]
+    if pixels := _pixels(table, [name for name in others if name != declared]):
+        return TableUse("pixels", pixels, declared or _label(table, options, pixels, note))
+    texts = [name for name in others if name == TEXT or has_sentences(table.cells(name))]
+    if not texts:
+        return TableUse("rows", label=declared)
+    text = TEXT if TEXT in texts else texts[0]
+    label = options.label or declared or usual_label(others)
+    others = [name for name in others if name not in (*texts, label)]
+    contents = Contents(table, _likely_notation(table, others))
+    if label is None and (text == TEXT or not others):
+        _note_further_texts(text, texts, "", note)
+        labels = possible_labels(contents, others)
+        classified = f"; to classify them: --text {quote(text)} --label {quote(labels[0])}" if labels else ""
+        more = f" (or {some_of(labels[1:])})" if labels[1:] else ""
+        note(f"a model learns to continue the texts in the column {text}{classified}{more}")
+        return TableUse("continued", text)
+    if label is None:
+        label = find_label(table.source, {name: contents[name] for name in others})
+        others.remove(label)
+    inputs = [name for name in others if name not in table.nameless and name.lower() != USER]
+    if any(not useless(name, contents[name]) for name in inputs):
+        note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
+        return TableUse("rows", label=label)
+    texts += [name for name in inputs if useless(name, contents[name]) == UNIQUE_WORDS]
+    _note_further_texts(text, [name for name in texts if name != label], f" --label {quote(label)}", note)
+    return TableUse("classified", text, label, _user(table, options, note))
+
+
+def _note_further_texts(text: str, texts: Sequence[str], label_option: str, note: Note) -> None:
+    """Name the columns with texts that a model does not get, since it reads only one."""
+    if further := [name for name in texts if name != text]:
+        note(
+            f"the texts are those of {text}; left out: {some_of(further, 20)}; to read another column instead, add "
+            f"--text {quote(further[0])}{label_option}"
+        )
+
+
+def _declared_label(table: Table, options: SourceOptions, note: Note) -> str | None:
+    """Return the label that the format of a table names, unless an option or a usual name chooses another column."""
+    taken = (options.user, *options.column, *options.without)
+    if options.label or table.label in (None, *taken) or usual_label(table.columns):
+        return None
+    note(f"the source makes {table.label} the label; --label chooses another column")
+    return table.label
+
+
+def _user(table: Table, options: SourceOptions, note: Note) -> str | None:
+    """Return the column that is called `user`, unless the users are known or an option names this column."""
+    name = next((name for name in table.columns if name.lower() == USER), None)
+    if name is None or options.user or table.user or name in options.column_names:
+        return None
+    note(f"the column {name} has the users; --without {name} ignores them")
+    return name
+
+
+def _label(table: Table, options: SourceOptions, images: str, note: Note) -> str | None:
+    """Return the label column of a table of images. Images may have no labels, but note which columns may have them."""
+    if options.label:
+        table.column(options.label, "--label")
+        return options.label
+    contents = Contents(table, Notation())
+    others = [name for name in table.columns if name not in (images, options.user, table.user, *options.without)]
+    with suppress(QuestionError):
+        return find_label(table.source, {name: contents[name] for name in others})
+    if labels := possible_labels(contents, others):
+        note(f"no column is clearly the label of the images; it may be {some_of(labels)}: --label {quote(labels[0])}")
+    return None
+
+
+def _pixels(table: Table, columns: Sequence[str]) -> str | None:
+    """Return the column with arrays of images if no other one has numbers."""
+    label = usual_label(columns)
+    arrays = [name for name in columns if name != label and table.columns[name].dtype != object]
+    if len(arrays) != 1 or table.columns[arrays[0]].dtype != np.uint8 or table.columns[arrays[0]].ndim not in (3, 4):
+        return None
+    return arrays[0]
+
+
+def possible_labels(contents: Contents, columns: Sequence[str]) -> list[str]:
+    """Return the columns that may be a label, that with the fewest classes first."""
+    names = label_choices({name: contents[name] for name in columns})
+    return sorted(filter(lambda name: _recurs(contents[name]), names), key=lambda name: contents[name].distinct)
+
+
+def _recurs(content: Content) -> bool:
+    """Return whether a column may have classes: words, yes and no, or whole numbers with several rows for each."""
+    is_whole = content.kind == "words" or not np.any(content.numbers % 1 > 0)
+    return is_whole and 2 <= content.distinct <= content.filled / 2
+
+
+def _likely_notation(table: Table, columns: Sequence[str]) -> Notation:
+    """Return the notation of a table, or the usual one if that is unclear."""
+    try:
+        return find_notation(table, columns)
+    except QuestionError:
+        return Notation()
+
+
+def note_user_column(table: Table, options: SourceOptions, note: Note) -> None:
+    """Note if no users are known, but the name of a column suggests that it has persons with several rows each."""
+    if options.user or table.user:
+        return
+    for name, column in table.columns.items():
+        if _PERSON.fullmatch(name) and column.ndim == 1 and name not in (options.label, options.text):
+            persons = len({*table.texts(name, "--user")} - {None})
+            if MIN_USERS <= persons <= len(table) / 2:
+                note(
+                    f"{name} seems to name {persons:,} persons, whose rows can be in both training and evaluation; to "
+                    f"hold out whole persons, add --user {quote(name)}"
+                )

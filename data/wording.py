@@ -1,0 +1,54 @@
+"""Put names, cells, counts and sizes into messages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+SHOWN = 40
+"""Maximum characters of a cell in a message. A cell may have a whole text."""
+_FEW_NOTES = 3
+"""Largest number of notes of one kind that are not summarised."""
+Note = Callable[[str], object]
+"""Takes a sentence about what was guessed, merged, skipped or left out."""
+
+
+def printable(name: str) -> str:
+    """Return a file name with bytes that are not UTF-8 as escapes such as ``\\udcff``, so that it can be printed."""
+    return name.encode("utf-8", "backslashreplace").decode()
+
+
+def size_text(count: int) -> str:
+    """Return a number of bytes for a message, such as "1.5 GB"."""
+    return f"{count / 1e9:.1f} GB" if count >= 1e8 else f"{count / 1e6:.1f} MB"
+
+
+def some_of(names: Sequence[str], shown: int = 5) -> str:
+    """Return the first names as a list for a message, such as "a, b and 3 more"."""
+    more = len(names) - shown
+    return ", ".join(map(printable, names[:shown])) + (f" and {more} more" if more > 0 else "")
+
+
+def short(text: str) -> str:
+    """Return the beginning of a text for a message."""
+    return text if len(text) <= SHOWN else f"{text[: SHOWN - 1]}…"
+
+
+def quoted(cell: Any) -> str:
+    """Return the beginning of a cell in quotes, for a message."""
+    return repr(short(str(cell)))
+
+
+def summarised(notes: Sequence[str], summary: str) -> list[str]:
+    """Return a few notes of one kind as they are, and many as one. `summary` follows their number."""
+    return [*notes] if len(notes) <= _FEW_NOTES else [f"{len(notes):,} {summary}; for example, {notes[0]}"]
+
+
+def count_of(number: int, thing: str) -> str:
+    """Return a number of things for a message, such as "1 row" or "3,000 rows"."""
+    return f"{number:,} {thing}{'' if number == 1 else 's'}"
+
+
+def listed(names: Iterable[str]) -> str:
+    """Return the first names for a message. A column of whole texts may have been chosen as labels."""
+    return some_of([short(name) for name in names])
