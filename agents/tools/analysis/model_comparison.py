@@ -54,10 +54,10 @@ def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> Comparis
         (model.kind, model.facts) if isinstance(model, InferenceModel) else _describe(load_manifest(model))
         for model in models
     ]
-    (kind_name, facts), classes = descriptions[0], descriptions[0][1].classes
-    kind = open_task_type(kind_name, facts)
-    examples, labels = _labelled(data, classes, kind)
-    if descriptions[1][1].classes != classes or descriptions[1][0] != kind_name:
+    (task_type_name, facts), classes = descriptions[0], descriptions[0][1].classes
+    task_type = open_task_type(task_type_name, facts)
+    examples, labels = _labelled(data, classes, task_type)
+    if descriptions[1][1].classes != classes or descriptions[1][0] != task_type_name:
         raise ComparisonError(
             "the two models have different classes or task types", hint="build them with the same labels"
         )
@@ -67,7 +67,7 @@ def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> Comparis
         model.logits(examples) if isinstance(model, InferenceModel) else _outputs(path, model, examples, labels)
         for path, model in zip((a, b), models, strict=True)
     ]
-    return compare((str(a), str(b)), kind, (outputs[0], outputs[1]), labels, classes)
+    return compare((str(a), str(b)), task_type, (outputs[0], outputs[1]), labels, classes)
 
 
 def _open(path: Path, artifacts: Path) -> InferenceModel | Path:
@@ -100,8 +100,8 @@ def _outputs(path: Path, folder: Path, examples: Tensor, labels: NDArray[np.int6
     manifest = load_manifest(folder, verify=False)
     parameters = _read_parameters(folder / manifest.files[TRAINABLE].path if path.is_dir() else path, manifest)
     engine = open_engine(manifest, artifact_paths(manifest, folder))
-    kind = open_task_type(manifest.kind, manifest.model)
-    scorer = HeldOutScorer(engine, kind, examples, labels, classes=manifest.model.classes)
+    task_type = open_task_type(manifest.kind, manifest.model)
+    scorer = HeldOutScorer(engine, task_type, examples, labels, classes=manifest.model.classes)
     return asyncio.run(scorer.outputs(parameters))
 
 
@@ -136,7 +136,7 @@ def _read_parameters(path: Path, manifest: ArtifactManifest) -> NDArray[np.float
     return parameters
 
 
-def _labelled(data: Path, classes: tuple[str, ...], kind: TaskType) -> tuple[Tensor, NDArray[np.int64]]:
+def _labelled(data: Path, classes: tuple[str, ...], task_type: TaskType) -> tuple[Tensor, NDArray[np.int64]]:
     if data.is_dir():
         dataset = load_dataset(data)
         if dataset.classes != classes:
@@ -144,7 +144,7 @@ def _labelled(data: Path, classes: tuple[str, ...], kind: TaskType) -> tuple[Ten
         examples, labels = dataset.examples, dataset.labels
     else:
         try:
-            examples, stored_labels = kind.decode(data.read_bytes())
+            examples, stored_labels = task_type.decode(data.read_bytes())
         except OSError as error:
             raise ComparisonError(f"{data} cannot be read: {error.strerror}") from None
         labels = np.full(len(examples), UNLABELLED, np.int64) if stored_labels is None else stored_labels
@@ -199,15 +199,15 @@ class Comparison(Frozen):
 
 def compare(
     names: tuple[str, str],
-    kind: TaskType,
+    task_type: TaskType,
     outputs: tuple[NDArray[np.float32], NDArray[np.float32]],
     labels: NDArray[np.int64],
     classes: Sequence[str],
 ) -> Comparison:
     """Compare two models by their outputs [n, ...] for n >= 1 examples with class indices `labels` [n]."""
-    first, second = (kind.predictions(output) for output in outputs)
+    first, second = (task_type.predictions(output) for output in outputs)
     a, b = first == labels, second == labels
-    scores = [kind.scores(output, labels) for output in outputs]
+    scores = [task_type.scores(output, labels) for output in outputs]
     results = [
         _ModelResult(name=name, score=score.score, by_class=score.by_class)
         for name, score in zip(names, scores, strict=True)

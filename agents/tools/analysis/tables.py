@@ -97,19 +97,6 @@ class ClientRow(NamedTuple):
     last_at: datetime | None
 
 
-class UserResultRow(NamedTuple):
-    """One user: the number of labelled examples, and the accuracy before and after the run as fractions of 1.
-
-    ``alone`` is the accuracy of a model that was trained only on the user's own examples, if it was computed.
-    """
-
-    user: str
-    examples: int
-    before: float
-    after: float
-    alone: float | None = None
-
-
 class ResultTable(NamedTuple):
     """Rows, and the Python type of each column. Any value may be ``None``."""
 
@@ -167,11 +154,15 @@ def client_rows(view: RunView) -> list[ClientRow]:
 
 
 def results_table(results: UserResults) -> ResultTable:
-    """Return a row for each user, sorted by name. It has the column ``alone`` only if that was computed."""
+    """Return a row for each user, sorted by name: its labelled examples, and its accuracy before and after the run.
+
+    Accuracies are fractions of 1. The column ``alone`` exists if models were trained on each user's examples alone.
+    """
+    types = {"user": str, "examples": int, "before": float, "after": float}
     columns = [results.users, results.examples.tolist(), results.before.tolist(), results.after.tolist()]
     if results.alone is not None:
+        types["alone"] = float
         columns.append(results.alone.tolist())
-    types = dict(list(_columns(UserResultRow).items())[: len(columns)])
     return ResultTable(types, list(zip(*columns, strict=True)))
 
 

@@ -6,9 +6,7 @@ import asyncio
 import functools
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
-from typing import Annotated, Any, ParamSpec
-
-import typer
+from typing import Any, ParamSpec
 
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
@@ -16,7 +14,6 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import OPERATOR
 
 P = ParamSpec("P")
-RunArgument = Annotated[str, typer.Argument(help="Name of the run.")]
 
 
 def asynchronous(command: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:

@@ -37,7 +37,8 @@ from fedbus.agents.runtime.settings import variable
 from fedbus.agents.tools.analysis.text_tables import NONE, plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.agents.tools.cli.interruption import Threads, until_interrupted
+from fedbus.agents.tools.cli.interruption import until_interrupted
+from fedbus.agents.tools.cli.shared_options import Threads
 from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix
 from fedbus.agents.tools.system.local_system import client_commands

@@ -15,6 +15,7 @@ from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.run_options import fit_to_data, with_counts
+from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.cli.sweep import measure_of
 from fedbus.agents.tools.experiments.comparison import Comparison, plan_comparison
 from fedbus.agents.tools.experiments.recordings import RunRecordings
@@ -56,10 +57,7 @@ def compare(
     out: Annotated[
         Path, typer.Option("-o", "--out", help="Folder for the recordings. Runs that it has are not repeated.")
     ] = EXPERIMENTS / "compare",
-    workers: Annotated[
-        int | None,
-        typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
-    ] = None,
+    workers: Workers = None,
     **options: Any,
 ) -> None:
     """Compare two methods: simulate both with the same seeds, and print the difference with its 95% interval.

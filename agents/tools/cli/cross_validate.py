@@ -14,7 +14,8 @@ from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_options import ConfigFile, run_of_command
-from fedbus.agents.tools.cli.simulate import Devices, Workers
+from fedbus.agents.tools.cli.shared_options import Workers
+from fedbus.agents.tools.cli.simulate import Devices
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.scores import common_metric

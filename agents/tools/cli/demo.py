@@ -35,14 +35,15 @@ from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.cli.console import console, errors, print_notice
 from fedbus.agents.tools.cli.demo_data import is_prepared, label_held_out, prepare_source
 from fedbus.agents.tools.cli.expected_time import expected_first_round
-from fedbus.agents.tools.cli.interruption import INTERRUPTED, Threads, until_interrupted
+from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.progress_bar import busy_with
 from fedbus.agents.tools.cli.report import make_report
 from fedbus.agents.tools.cli.run_options import check_labeller, fit_to_data, run_of_settings
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.serve import given_clients
-from fedbus.agents.tools.cli.stall_diagnosis import StartedClients, stall_diagnosis
+from fedbus.agents.tools.cli.shared_options import Threads
+from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
 from fedbus.agents.tools.cli.unfinished_demo import DATA, STATE, demo_folder
 from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
@@ -221,12 +222,8 @@ async def _demo(
             started = await _started(bus, run, config, sources)
             # The report's table repeats the last frame, so the frame is erased.
             with run_display(run, stays=False) as display:
-                async with (
-                    stall_diagnosis(bus, display.view, started_clients.none_joined, out / "logs") as diagnosis,
-                    background(diagnosis.report_when_quiet(display.show_missing)),
-                    background(started_clients.report_failures(print_notice)),
-                ):
-                    finished = await follow_to_the_end(bus, run, display)
+                async with background(started_clients.report_failures(print_notice)):
+                    finished = await follow_to_the_end(bus, display, started_clients.none_joined, out / "logs")
             await _record(bus, display.view, out / RECORDING)
             models = written_models(display.view)
             note = "; ".join(f"{folder / INFERENCE}: {about}" for folder, (_, about) in models.items())

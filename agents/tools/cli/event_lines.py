@@ -75,7 +75,7 @@ def _best(view: RunView) -> str:
     if better is None:
         return ""
     note = choice_note(better.round, view.held_out_accuracy)
-    quality = f"{metric_in(better.score).text(better.score.value)} on held-out {things_in(view)}{note}"
+    quality = f"{metric_in(better.score).text(better.score.value)} on held-out {noun_of(view)}{note}"
     if better.round or note:
         return f"; the best model is {f'that of {better.name}' if better.round else better.name}: {quality}"
     newest = view.newest_evaluation
@@ -92,7 +92,7 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
         case RoundPlanned() as data:
             return f"round {data.round} planned: {number_of(data.users, 'tasks')}"
         case UpdateSubmitted() as data:
-            trained = f"{data.metrics.trained_images} {things_in(view)} trained"
+            trained = f"{data.metrics.trained_images} {noun_of(view)} trained"
             return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
         case RoundClosed() as data if data.reason != "deadline":
             return f"round {data.round} closed: {number_of(data.accepted, 'updates')} accepted, {data.missing} missing"
@@ -121,21 +121,21 @@ def _labelled(view: RunView) -> str | None:
     labels = view.labels
     if labels is None or len(view.labelled) != view.users:
         return None
-    labelled, users = number_of(labels.labelled_images, things_in(view)), number_of(view.users, "users")
+    labelled, users = number_of(labels.labelled_images, noun_of(view)), number_of(view.users, "users")
     reasons = ", ".join(f"{count} {reason.replace('_', ' ')}" for reason, count in labels.dropped.most_common())
     if view.started is not None and view.started.config.labelling.provider == "model":
         reasons = reasons.replace("unknown", "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY")
     return f"labelled {labelled} of {users}, {labels.dropped.total()} dropped" + (f" ({reasons})" if reasons else "")
 
 
-def kind_of(view: RunView) -> str:
+def task_type_of(view: RunView) -> str:
     """Return the run's task type."""
     return view.started.config.kind if view.started else DEFAULT_KIND
 
 
-def things_in(view: RunView) -> str:
+def noun_of(view: RunView) -> str:
     """Return the noun for the run's examples: images or examples."""
-    return noun_for_examples(kind_of(view))
+    return noun_for_examples(task_type_of(view))
 
 
 def _rejected(data: UpdateRejected, view: RunView) -> str | None:
@@ -143,7 +143,7 @@ def _rejected(data: UpdateRejected, view: RunView) -> str | None:
     if so_far <= SHOWN_REJECTIONS:
         return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}"
     if so_far == SHOWN_REJECTIONS + 1:
-        metric = metric_of(kind_of(view))
+        metric = metric_of(task_type_of(view))
         return f"round {data.round}: more updates were rejected; the line with its {metric.name} will count them"
     return None
 
@@ -155,19 +155,19 @@ def _on_own(view: RunView, round_number: int) -> str | None:
         return None
     gain = f" ({ACCURACY.change(accuracy - own[0])})" if round_number and 0 in own else ""
     model = f"round {round_number}" if round_number else "base model"
-    return f"{model}: {ACCURACY.named(accuracy)} on own {things_in(view)}{gain}"
+    return f"{model}: {ACCURACY.named(accuracy)} on own {noun_of(view)}{gain}"
 
 
 def _evaluated(data: ModelEvaluated, view: RunView) -> str:
     metric, error = metric_in(data.updated), error_text(data.updated.mean_absolute_error)
     if data.round == 0:
-        return f"base model: {metric.named(data.base.value)} on {data.images} held-out {things_in(view)}"
+        return f"base model: {metric.named(data.base.value)} on {data.images} held-out {noun_of(view)}"
     round_, gain = view.rounds[data.round], metric.change(data.updated.value - data.base.value)
     rejected = f", {round_.rejections} rejected" if round_.rejections else ""
     took = f", {round_.seconds:.1f} s" if round_.seconds is not None else ""
     backdoor = "" if data.updated.backdoor is None else f"backdoor {data.updated.backdoor:.1%}, "
     return (
-        f"round {data.round}: {metric.named(data.updated.value)} on held-out {things_in(view)} ({gain}), "
+        f"round {data.round}: {metric.named(data.updated.value)} on held-out {noun_of(view)} ({gain}), "
         f"{f'mean error {error}, ' if error else ''}{backdoor}loss {data.updated.loss:.3f}, "
         f"{round_.counted} of {round_.users} updates{rejected}{took}"
     )
@@ -224,8 +224,8 @@ def _first_tasks(view: RunView, round_: RoundView) -> str:
     progress = [client.progress for client in view.clients.values() if client.progress is not None]
     if not progress:
         return f"round {round_.number}: waiting for the first client"
-    images = sum(round_.tasks[each.user].assigned_images for each in progress if each.user in round_.tasks)
-    seen = f"{sum(each.images_seen for each in progress)} of {images} {things_in(view)} predicted"
+    examples = sum(round_.tasks[each.user].assigned_images for each in progress if each.user in round_.tasks)
+    seen = f"{sum(each.images_seen for each in progress)} of {examples} {noun_of(view)} predicted"
     trained = sum(each.trained_images for each in progress)
     clients = f"{number_of(len(progress), 'clients')} {'works' if len(progress) == 1 else 'work'}"
     return f"round {round_.number}: {clients} on the first tasks; {seen}{f', {trained} trained' if trained else ''}"

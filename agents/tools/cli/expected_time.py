@@ -34,10 +34,10 @@ def expected_first_round(
     manifest, steps = read.manifest, config.steps
     if "prefix" not in manifest.files or mix == ClientMix():
         return ""
-    paths, kind = artifact_paths(manifest, sources.artifacts), open_task_type(manifest.kind, manifest.model)
+    paths, task_type = artifact_paths(manifest, sources.artifacts), open_task_type(manifest.kind, manifest.model)
     engine = open_remembering(manifest, paths, choice=choose(offered=manifest.offered))
     examples, labels = read.held_out.examples[:SAMPLE], read.held_out.labels[:SAMPLE]
-    inputs = kind.inputs(examples)
+    inputs = task_type.inputs(examples)
     # Random values, whose result is not stored yet.
     noise = np.random.default_rng().standard_normal((2, *inputs.shape[1:]), dtype=np.float32)
     engine.features(noise[:1])
@@ -45,7 +45,7 @@ def expected_first_round(
     engine.features(noise[1:])
     each_s = time.monotonic() - began
     engine.begin(np.fromfile(paths["trainable"], "<f4").astype(np.float32), None)
-    wrong = float((kind.predictions(engine.predict(engine.features(inputs))) != labels).mean())
+    wrong = float((task_type.predictions(engine.predict(engine.features(inputs))) != labels).mean())
     count = sum(map(len, read.owned)) * config.fraction
     passes = count * (1 + labelled * wrong * steps.augmentations * (steps.select == "mismatched"))
     cores = min(available_cores(), mix.native + available_cores() * mix.browser)

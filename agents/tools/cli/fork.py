@@ -21,13 +21,13 @@ from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.options import round_choice
 from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
+from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.cli.simulate import (
     Devices,
     IncludedObjects,
     OutFolder,
     Outputs,
     RecordingFile,
-    Workers,
     simulate_and_write,
 )
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started

@@ -7,17 +7,8 @@ import signal
 import threading
 from collections.abc import Coroutine
 from types import FrameType, TracebackType
-from typing import Annotated, Any, TypeVar
+from typing import Any, TypeVar
 
-import typer
-
-Threads = Annotated[
-    int | None,
-    typer.Option(
-        "--threads", min=1, max=64, show_default="the fastest for a single browser client, else 1",
-        help="Number of threads of each client.",
-    ),
-]  # fmt: skip
 INTERRUPTED = 130
 """Exit status of a command that the operator interrupted, as shells report SIGINT."""
 T = TypeVar("T")

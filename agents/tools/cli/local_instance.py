@@ -28,6 +28,7 @@ from fedbus.agents.runtime.connection import (
     read_connection,
     shared_connection,
 )
+from fedbus.agents.tools.cli.shared_options import Store
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.errors import FedbusError
@@ -35,7 +36,6 @@ from fedbus.bus.schemas.payload import OPERATOR
 
 CONNECT_S = 2.0
 """Seconds to wait until the gateway accepts a connection."""
-Store = Annotated[Path, typer.Option("--store", help="Folder of the broker's data, which survives restarts.")]
 
 
 class NoFedbusHereError(FedbusError):

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.tools.cli.command_groups import lazy
-from fedbus.agents.tools.cli.console import errors, escape_unprintable
+from fedbus.agents.tools.cli.console import errors, escape_unprintable, print_notice
 from fedbus.bus.errors import FedbusError
 
 COMMANDS = {
@@ -170,11 +170,7 @@ def _check_variables() -> None:
         return
     from fedbus.agents.runtime.settings import warn_of_misspelled
 
-    warn_of_misspelled(_warn)
-
-
-def _warn(line: str) -> None:
-    errors.print(f"fedbus: {line}", style="yellow", soft_wrap=True)
+    warn_of_misspelled(lambda line: print_notice(f"fedbus: {line}"))
 
 
 def _print_error(error: FedbusError) -> None:

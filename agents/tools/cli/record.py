@@ -9,12 +9,13 @@ import typer
 
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
-from fedbus.agents.tools.cli.bus_commands import RunArgument, asynchronous, connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
+from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.bus.recording.files import check_recording_name
 
-KINDS: tuple[RecordedObjects, ...] = get_args(RecordedObjects)
+CHOICES: tuple[RecordedObjects, ...] = get_args(RecordedObjects)
 
 
 @asynchronous
@@ -33,9 +34,9 @@ async def record(
     ] = "replay",
 ) -> None:
     """Write a run's events into one file, with the objects that a replay needs."""
-    chosen = next((kind for kind in KINDS if kind == include), None)
+    chosen = next((choice for choice in CHOICES if choice == include), None)
     if chosen is None:
-        raise typer.BadParameter(f"--include is {', '.join(KINDS[:-1])} or {KINDS[-1]}")
+        raise typer.BadParameter(f"--include is {', '.join(CHOICES[:-1])} or {CHOICES[-1]}")
     check_recording_name(out)
     async with connected("record") as bus:
         await find_run(bus, run)

@@ -33,6 +33,7 @@ from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
+from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -148,10 +149,7 @@ def users(
     out: Annotated[
         Path | None, typer.Option("-o", "--out", help="CSV file to write, with a row for each user.")
     ] = None,
-    workers: Annotated[
-        int | None,
-        typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
-    ] = None,
+    workers: Workers = None,
 ) -> None:
     """Show the accuracy for each user before and after a run: means, spread, and the worst tenth of the users."""
     if out is not None:

@@ -25,9 +25,10 @@ from fedbus.agents.core.views.metric import error_text, list_heading, metric_in,
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.text_tables import plain_table
-from fedbus.agents.tools.cli.bus_commands import RunArgument, asynchronous, connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.further_settings import further_settings
+from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.bus.errors import NoStreamsError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type

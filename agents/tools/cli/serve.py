@@ -17,8 +17,8 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import DEFAULT_STORE, InstanceInfo, misleading_variables, shared_connection
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.console import console, print_notice
-from fedbus.agents.tools.cli.interruption import Threads, until_interrupted
-from fedbus.agents.tools.cli.local_instance import Store
+from fedbus.agents.tools.cli.interruption import until_interrupted
+from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Store, Threads
 from fedbus.agents.tools.cli.stall_diagnosis import StartedClients, report_stalled_runs
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import check_clients
@@ -95,11 +95,9 @@ def given_clients(text: str) -> ClientMix:
 def up(
     store: Store = DEFAULT_STORE,
     port: DashboardPort = 8700,
-    host: Annotated[str, typer.Option("--host", help="IP address on which the dashboard listens.")] = "127.0.0.1",
+    host: DashboardHost = "127.0.0.1",
     nats_port: NatsPort = 4222,
-    clients: Annotated[
-        str, typer.Option("--clients", help="Clients to start too, such as browser:2 or native:2.")
-    ] = "none",
+    clients: Clients = "none",
     threads: Threads = None,
     metrics_port: MetricsPort = None,
     cluster: Cluster = 1,

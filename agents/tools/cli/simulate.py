@@ -37,6 +37,7 @@ from fedbus.agents.tools.cli.run_options import (
     successor_of_options,
 )
 from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
+from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.tools.simulation.devices import FLEETS
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
@@ -47,10 +48,6 @@ from fedbus.bus.recording.files import check_recording_name, check_recording_out
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 
-Workers = Annotated[
-    int | None,
-    typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
-]
 Devices = Annotated[
     str | None,
     typer.Option(

@@ -21,9 +21,10 @@ from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.agents.tools.cli.command_groups import AliasCommand
 from fedbus.agents.tools.cli.console import console, print_notice
-from fedbus.agents.tools.cli.interruption import Threads, until_interrupted
+from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.options import option_of
 from fedbus.agents.tools.cli.serve import DashboardPort, given_clients
+from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Threads
 from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
@@ -83,10 +84,8 @@ def up(
         ),
     ],
     port: DashboardPort = 8700,
-    host: Annotated[str, typer.Option("--host", help="IP address on which the dashboard listens.")] = "127.0.0.1",
-    clients: Annotated[
-        str, typer.Option("--clients", help="Clients to start too, such as browser:2 or native:2.")
-    ] = "none",
+    host: DashboardHost = "127.0.0.1",
+    clients: Clients = "none",
     threads: Threads = None,
 ) -> None:
     """Run an edge site until Ctrl-C: its connection to the hub, a labeller and a gateway.

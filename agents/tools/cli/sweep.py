@@ -15,6 +15,7 @@ from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
+from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, check_tables, text_table, write_tables
 from fedbus.agents.tools.experiments.scores import MEASURES, Measure, choose_measure
@@ -40,10 +41,7 @@ def sweep(
             "models and held_back.",
         ),
     ] = None,
-    workers: Annotated[
-        int | None,
-        typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
-    ] = None,
+    workers: Workers = None,
     dashboard: Annotated[
         bool, typer.Option("--dashboard", help="Serve the results live for a browser on this machine.")
     ] = False,

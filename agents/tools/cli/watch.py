@@ -9,6 +9,7 @@ import time
 from collections import deque
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -17,10 +18,11 @@ from rich.live import Live
 from fedbus.agents.core.schemas.events import Progress, RunFinished
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import find_run
-from fedbus.agents.tools.cli.bus_commands import RunArgument, asynchronous, connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line, progress_line
-from fedbus.agents.tools.cli.stall_diagnosis import stall_diagnosis
+from fedbus.agents.tools.cli.shared_options import RunArgument
+from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, stall_diagnosis
 from fedbus.agents.tools.cli.terminal_layout import keep_drawing
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.bus.client import Bus, CaughtUp
@@ -60,11 +62,7 @@ async def watch(
             status = await _watch_as_json(bus, run, since)
         else:
             with run_display(run, since=since) as display:
-                async with (
-                    stall_diagnosis(bus, display.view) as diagnosis,
-                    background(diagnosis.report_when_quiet(display.show_missing)),
-                ):
-                    status = (await follow_to_the_end(bus, run, display)).status
+                status = (await follow_to_the_end(bus, display)).status
     raise typer.Exit(0 if status == "completed" else 1)
 
 
@@ -83,12 +81,15 @@ async def _watch_as_json(bus: Bus, run: str, since: int) -> str:
     raise AssertionError("a live subscription has no end")
 
 
-async def follow_to_the_end(bus: Bus, run: str, display: RunDisplay) -> RunFinished:
-    """Show all events and live progress in ``display`` until the run has finished.
+async def follow_to_the_end(
+    bus: Bus, display: RunDisplay, no_client: str = NO_CLIENT, logs: Path | None = None
+) -> RunFinished:
+    """Show a run's events, its live progress, and what it is waiting for, until it has finished.
 
     If it finished earlier, all its events are shown: the last evaluation can follow the end of a cancelled run.
+    ``StallDiagnosis`` explains ``no_client`` and ``logs``.
     """
-    caught_up = asyncio.Event()
+    run, caught_up = display.view.run, asyncio.Event()
     finished: RunFinished | None = None
 
     async def draw() -> None:
@@ -101,7 +102,13 @@ async def follow_to_the_end(bus: Bus, run: str, display: RunDisplay) -> RunFinis
             async for progress in messages:
                 display.add_progress(progress)
 
-    async with background(show_progress()), background(draw()), bus.follow(events_of(run)) as items:
+    async with (
+        stall_diagnosis(bus, display.view, no_client, logs) as diagnosis,
+        background(diagnosis.report_when_quiet(display.show_missing)),
+        background(show_progress()),
+        background(draw()),
+        bus.follow(events_of(run)) as items,
+    ):
         async for item in items:
             if isinstance(item, CaughtUp):
                 caught_up.set()

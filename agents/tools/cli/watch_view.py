@@ -18,7 +18,7 @@ from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.text import BEST
 from fedbus.agents.tools.cli.console import one_line
-from fedbus.agents.tools.cli.event_lines import attack_text, kind_of, marked_user, newest_round, things_in, waits_for
+from fedbus.agents.tools.cli.event_lines import attack_text, marked_user, newest_round, noun_of, task_type_of, waits_for
 from fedbus.agents.tools.cli.terminal_layout import (
     Listing,
     bar,
@@ -126,7 +126,7 @@ class RunPicture:
 
     def _pace(self) -> str:
         """Return the speed of the newest round with updates, or the totals of a finished run."""
-        view, things = self.view, f"{things_in(self.view)} trained"
+        view, things = self.view, f"{noun_of(self.view)} trained"
         with_updates = [round_ for round_ in view.rounds.values() if round_.submitted]
         if not with_updates:
             return ""
@@ -172,7 +172,7 @@ def _users(
 
 def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
     """Yield charts of the accuracy on own and on held-out examples and of the loss, and the best round."""
-    metric, own = metric_of(kind_of(view)), view.own_accuracy
+    metric, own = metric_of(task_type_of(view)), view.own_accuracy
     if own:
         newest, values = max(own), list(own.values())
         if newest and 0 in own:
@@ -182,7 +182,7 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
             yield _row("own", f"{start} ", (curve, "green"), " ", (end, "bold"), gain)
         else:
             model = name_of(newest) if newest == 0 else f"the model of round {newest}"
-            yield _row("own", f"{metric.named(own[newest])} on own {things_in(view)} with {model}")
+            yield _row("own", f"{metric.named(own[newest])} on own {noun_of(view)} with {model}")
     if view.base is None:
         return
     evaluated = sorted(
@@ -203,7 +203,7 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
     yield _row("loss", f"{first.loss:.3f} ", (curve, "magenta"), f" {last.loss:.3f}")
     if better := view.best_before_newest:
         note = choice_note(better.round, view.held_out_accuracy)
-        yield _row("best", f"{better.name}, {metric.text(better.score.value)} on held-out {things_in(view)}{note}")
+        yield _row("best", f"{better.name}, {metric.text(better.score.value)} on held-out {noun_of(view)}{note}")
     if first.backdoor is not None and last.backdoor is not None:
         yield _row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))
 
@@ -213,7 +213,7 @@ def _rounds(view: RunView) -> Listing:
 
     ``BEST`` marks the best model.
     """
-    base, best, metric, own = view.base, view.best, metric_of(kind_of(view)), view.own_accuracy
+    base, best, metric, own = view.base, view.best, metric_of(task_type_of(view)), view.own_accuracy
     is_compared = any(round_.evaluation for round_ in view.rounds.values())
     marked = best.round if best and is_compared else None
     # Only the last two rounds can be unfinished: the next one may be requested while one is running.
@@ -230,7 +230,7 @@ def _rounds(view: RunView) -> Listing:
             quality = f"{BEST if marked == 0 else ''}{metric.text(base.value)}"
             cells = metric.cells(own.get(0), quality, base.mean_absolute_error)
             rows.insert(0, ("base", *cells, f"{base.loss:.3f}", "", "", ""))
-        headings = ("round", *metric.headings(things_in(view)), "loss", "trained", "updates", "seconds")
+        headings = ("round", *metric.headings(noun_of(view)), "loss", "trained", "updates", "seconds")
         return _table(columns([headings, *rows], ">>>>>>>"))
 
     return Listing(2 + ended, draw, least=2)

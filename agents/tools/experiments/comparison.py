@@ -72,7 +72,7 @@ class Comparison:
         """
         a, b = (side.scores_by_seed(self.scores) for side in (self.first, self.second))
         pairs = [Pair(seed, a[seed], b[seed]) for seed in sorted(a.keys() & b.keys())]
-        if any((one.kind, one.held_out) != (other.kind, other.held_out) for _, one, other in pairs):
+        if any((one.task_type, one.held_out) != (other.task_type, other.held_out) for _, one, other in pairs):
             raise RunFileError(_OTHER_EXAMPLES)
         return [pair for pair in pairs if None not in (pair.first.of(self.measure), pair.second.of(self.measure))]
 
@@ -211,7 +211,7 @@ def _evaluation(side: Side) -> tuple[str, int]:
         run = side.runs[0]
         return run.config.kind, len(manifest_in(run.sources.evaluated_on).images)
     scores = next(iter(side.finished.values()))
-    return scores.kind, scores.held_out
+    return scores.task_type, scores.held_out
 
 
 def _size(side: Side) -> str:

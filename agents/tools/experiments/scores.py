@@ -48,7 +48,6 @@ class RunScores:
 
     Attributes:
         seed: the run's random seed.
-        kind: the task type.
         rounds: the number of rounds that have a model.
         final, loss: accuracy or R², and loss, of the last round's model.
         best: the accuracy or R² of the best round, on held-out examples that were not used to choose it if there are
@@ -65,7 +64,7 @@ class RunScores:
     """
 
     seed: int
-    kind: str
+    task_type: str
     rounds: int
     final: float
     best: float
@@ -82,7 +81,7 @@ class RunScores:
     @property
     def metric(self) -> Metric:
         """Accuracy, or R² if the model estimates a quantity."""
-        return metric_of(self.kind)
+        return metric_of(self.task_type)
 
     def of(self, measure: Measure) -> float | None:
         """Return one of the scores, or None if it was not measured."""
@@ -134,7 +133,7 @@ def scores_of(started: RunStarted, finished: RunFinished, evaluated: Sequence[Mo
     assert best is not None
     return RunScores(
         seed=started.config.seed,
-        kind=started.config.kind,
+        task_type=started.config.kind,
         rounds=finished.rounds,
         final=last.updated.value,
         best=best.reported.value,

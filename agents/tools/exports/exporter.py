@@ -6,13 +6,14 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from importlib import import_module
 from pathlib import Path
 from typing import Literal, Protocol, get_args
 
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted
+from fedbus.agents.core.schemas.setting_list import flat
 from fedbus.agents.core.views.metric import R2
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import find_run
@@ -123,15 +124,8 @@ def settings(view: RunView) -> dict[str, Setting]:
     assert view.started is not None
     started = view.started
     sources = {"partition": started.partition, "data": started.dataset.sha256, "artifacts": started.artifacts.sha256}
-    return dict(_flat(started.config.model_dump(mode="json") | sources, ""))
-
-
-def _flat(content: Mapping[str, object], prefix: str) -> Iterator[tuple[str, Setting]]:
-    for name, value in content.items():
-        if isinstance(value, Mapping) and prefix + name != SKIPPED:
-            yield from _flat(value, f"{prefix}{name}.")
-        elif isinstance(value, Setting):
-            yield prefix + name, value
+    values = flat(started.config.model_dump(mode="json") | sources)
+    return {name: value for name, value in values if isinstance(value, Setting) and not name.startswith(f"{SKIPPED}.")}
 
 
 async def export_run(bus: Bus, run: str, exporter: Exporter) -> RunView:

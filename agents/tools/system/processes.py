@@ -195,8 +195,7 @@ def _rotate(path: Path) -> None:
 
     A line written between the copy and the truncation is lost.
     """
-    with path.open("rb") as log_file, path.with_name(f"{path.name}.1").open("wb") as older:
-        shutil.copyfileobj(log_file, older)
+    shutil.copyfile(path, path.with_name(f"{path.name}.1"))
     os.truncate(path, 0)
 
 

@@ -55,7 +55,7 @@ class ClientCounts(Frozen):
 
 
 class RoundReport(Frozen):
-    """One round. Numbers of images are sums over the accepted updates. Times are in seconds.
+    """One round. Numbers of examples are sums over the accepted updates. Times are in seconds.
 
     ``mismatched_images`` counts examples whose label differs from the prediction of the model that the round starts
     from. ``trained_images`` counts an example once for each epoch and augmented copy. ``accuracy`` and ``loss`` are
