@@ -14,7 +14,6 @@ from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.runtime.run_control.data_models import DataModels, manifest_in
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments.grid import label_of
 from fedbus.agents.tools.experiments.paired import (
     PairedDifference,
     column_texts,
@@ -25,7 +24,7 @@ from fedbus.agents.tools.experiments.paired import (
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
 from fedbus.agents.tools.experiments.scores import Measure, RunScores, choose_measure, metric_for, size_of
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
-from fedbus.agents.tools.experiments.sweep_file import seeds_of
+from fedbus.agents.tools.experiments.sweep_file import label_of, seeds_of
 
 _OTHER_EXAMPLES = "A and B are evaluated on different examples, so their results cannot be compared"
 MIXED_BEST = (

@@ -20,7 +20,7 @@ from starlette.routing import Route
 
 from fedbus.agents.runtime.web import Listener, listening, serving
 from fedbus.agents.tools.analysis.report.write import VIEWER
-from fedbus.agents.tools.experiments.child_processes import end_child, start_child
+from fedbus.agents.tools.experiments.execution import end_child, start_child
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.state_file import STATE
 from fedbus.agents.tools.system.chromium import PageMissingError

@@ -7,29 +7,32 @@ from __future__ import annotations
 
 import contextlib
 import multiprocessing
+import os
 import re
 import signal
 import sys
+import threading
 import time
 import traceback
+import warnings
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from pathlib import Path
+from typing import Any
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.data_models import with_setting_names
 from fedbus.agents.tools.analysis.report.text import duration
 from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.experiments.child_processes import END_S, end_child, start_child
 from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
 from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings, run_name
 from fedbus.agents.tools.experiments.scores import RunScores, write_users
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, check_workers, complete, simulate
-from fedbus.agents.tools.simulation.workers import use_one_thread
+from fedbus.agents.tools.simulation.workers import START_METHOD, use_one_thread
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 
@@ -39,6 +42,10 @@ MARGIN = 1.25
 """Factor for the measured memory of a run, because its log grows with each round."""
 _AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
 _FILE_CACHE = re.compile(r"^(?:in)?active_file (\d+)$", re.MULTILINE)
+END_S = 5.0
+"""Seconds until a process that does not end is killed."""
+PARENT_CHECK_S = 1.0
+"""Seconds between checks whether the parent process still runs. After it has ended, the result has no use."""
 
 
 @dataclass(frozen=True)
@@ -418,3 +425,34 @@ def _work_of(run: PlannedRun) -> float:
     """Return how much a run trains: examples, over all rounds and epochs."""
     config = run.config
     return config.rounds * config.users * config.fraction * config.images_per_user * config.training.epochs
+
+
+def start_child(function: Callable[..., None], *arguments: object, daemon: bool | None = None) -> BaseProcess:
+    """Call a function in a new process that ignores Ctrl-C, and ends when this process ends, however that happens."""
+    context: Any = multiprocessing.get_context(START_METHOD)
+    process: BaseProcess = context.Process(target=_run_child, args=(os.getpid(), function, *arguments), daemon=daemon)
+    with warnings.catch_warnings():
+        # Python warns of any thread. A progress display has one, which the new process does not need.
+        warnings.simplefilter("ignore", DeprecationWarning)
+        process.start()
+    return process
+
+
+def end_child(process: BaseProcess) -> None:
+    """Wait until a process has ended, and kill it after ``END_S`` seconds."""
+    process.join(END_S)
+    if process.is_alive():
+        process.kill()
+        process.join()
+
+
+def _run_child(parent: int, function: Callable[..., None], *arguments: object) -> None:
+    def end_with_parent() -> None:
+        while os.getppid() == parent:
+            time.sleep(PARENT_CHECK_S)
+        os._exit(1)
+
+    # Ctrl-C reaches all processes of the terminal. The parent ends this one itself.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    threading.Thread(target=end_with_parent, daemon=True).start()
+    function(*arguments)

@@ -12,7 +12,6 @@ from typing import Any
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
-from fedbus.agents.tools.experiments.grid import in_words
 from fedbus.agents.tools.experiments.scores import (
     MEASURES,
     Measure,
@@ -22,7 +21,7 @@ from fedbus.agents.tools.experiments.scores import (
     metric_for,
     spread_of,
 )
-from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry
+from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry, in_words
 from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
 
 SHARED = "final accuracy, best accuracy and loss are those of the shared model, not of the personal ones"

@@ -13,11 +13,10 @@ from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_models import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.changes import changes_of
-from fedbus.agents.tools.experiments.grid import label_of, merged
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.state_file import read_state
-from fedbus.agents.tools.experiments.sweep_file import plan_runs, settings_in
+from fedbus.agents.tools.experiments.sweep_file import label_of, merged, plan_runs, settings_in
 from fedbus.bus.recording.files import is_recording_name
 
 RUNS = "runs"

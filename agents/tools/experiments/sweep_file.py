@@ -1,20 +1,27 @@
-"""Read sweep files: the settings of a run, and those that differ between its runs."""
+"""Read sweep files: the settings of a run, and those that differ between its runs.
+
+Each setting that varies is a dimension. A sweep combines every value of a dimension with every value of the others.
+"""
 
 from __future__ import annotations
 
+import itertools
+import json
 import math
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from fedbus.agents.core.schemas.setting_list import Settings, nested, tables_merged
+from fedbus.agents.core.schemas.setting_list import Settings, flat, nested, tables_merged
 from fedbus.agents.runtime.run_control.data_models import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
-from fedbus.agents.tools.experiments.grid import Dimension, combinations, dimensions_of, in_words, merged, named_choices
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
 from fedbus.bus.errors import FedbusError
 
+_VALUE = re.compile(r"true|false|null|[-+]?[0-9.]+(e[-+]?[0-9]+)?|\[.*\]", re.IGNORECASE)
+"""Labels that say nothing without the name of their setting."""
 MAX_RUNS = 10_000
 """Runs of a sweep. More are usually a mistake in the grid, and would take days."""
 MAX_SEED = 2**32
@@ -25,7 +32,117 @@ OWN = ("grid", "runs", "seeds", "short", "rows", "columns")
 """Keys of a sweep file that a run file does not have, besides ``devices``."""
 
 
-class NamedSettings(NamedTuple):
+class Choice(NamedTuple):
+    """One value of a dimension: its label in tables, and the settings that it stands for.
+
+    ``value`` is that of a single setting, or the label.
+    """
+
+    label: str
+    settings: Settings
+    value: Any
+
+
+class _Dimension(NamedTuple):
+    """Settings that a sweep varies, such as ``training.proximal`` with three values."""
+
+    name: str
+    choices: tuple[Choice, ...]
+
+    @property
+    def kind(self) -> type:
+        """The type of all values: ``bool``, ``int`` or ``float``, or else ``str`` for their labels."""
+        kinds = {type(choice.value) for choice in self.choices}
+        if kinds in ({bool}, {int}):
+            return kinds.pop()
+        return float if kinds <= {int, float, type(None)} and kinds != {type(None)} else str
+
+    def value_of(self, label: str) -> bool | int | float | str | None:
+        """Return the value with this label, which has the type ``kind`` or is None."""
+        value = next(choice.value for choice in self.choices if choice.label == label)
+        if self.kind is str:
+            return label
+        return None if value is None else self.kind(value)
+
+
+def dimensions_of(grid: Settings) -> list[_Dimension]:
+    """Return the dimensions of the table ``[grid]``.
+
+    The name of a setting is dotted, or given by tables in the grid. A list of tables that all have a ``name`` is a
+    dimension whose values stand for several settings each.
+
+    Raises:
+        RunFileError: a value is not a list, is empty, or has the same entry twice.
+    """
+    return [_dimension(name, values) for name, values in flat(grid)]
+
+
+def named_choices(name: str, entries: Sequence[Settings]) -> _Dimension:
+    """Return a dimension whose values have a ``name`` and several settings.
+
+    Raises:
+        RunFileError: an entry has no name, or two entries have the same.
+    """
+    choices = []
+    for number, entry in enumerate(entries, 1):
+        if not isinstance(entry, Mapping):
+            raise RunFileError(f"entry {number} of {name} is not a table of settings")
+        settings = dict(entry)
+        label = settings.pop("name", None)
+        if not isinstance(label, str) or not label.strip():
+            raise RunFileError(f"entry {number} of {name} has no name", hint='write name = "…" in it')
+        choices.append(Choice(label, config_names(nested(settings)), label))
+    return _Dimension(name, _distinct(name, choices))
+
+
+def combinations(dimensions: Sequence[_Dimension]) -> Iterator[tuple[Choice, ...]]:
+    """Return all combinations of the dimensions' values. The last dimension changes fastest."""
+    return itertools.product(*(dimension.choices for dimension in dimensions))
+
+
+def merged(settings: Settings, changes: Settings) -> dict[str, Any]:
+    """Return the settings with these changes. Tables are merged, and other values are replaced.
+
+    A change of the strategy drops the settings of the earlier one. Settings without a strategy are for any.
+    """
+    result = dict(settings)
+    if "strategy" in settings and changes.get("strategy", settings["strategy"]) != settings["strategy"]:
+        result.pop("strategy_settings", None)
+    return tables_merged(result, changes)
+
+
+def label_of(value: object) -> str:
+    """Return the text that stands for a setting's value in tables."""
+    if isinstance(value, str):
+        return value
+    if isinstance(value, Mapping):
+        return ", ".join(f"{name} {label_of(inner)}" for name, inner in value.items())
+    return json.dumps(value, default=str, ensure_ascii=False)
+
+
+def in_words(dimension: str, label: str) -> str:
+    """Return a value's label for texts that do not name its dimension, such as "fraction 0.5" or "FedAvg"."""
+    return f"{dimension.rpartition('.')[2]} {label}" if _VALUE.fullmatch(label) else label
+
+
+def _dimension(name: str, values: Any) -> _Dimension:
+    if not isinstance(values, list | tuple) or not values:
+        raise RunFileError(f"{name} in the grid is not a list of values", hint=f"write {name} = [VALUE, VALUE]")
+    if all(isinstance(value, Mapping) and "name" in value for value in values):
+        return named_choices(name, values)
+    choices = [Choice(label_of(value), config_names(nested({name: value})), value) for value in values]
+    return _Dimension(name, _distinct(name, choices))
+
+
+def _distinct(name: str, choices: Sequence[Choice]) -> tuple[Choice, ...]:
+    labels = [choice.label for choice in choices]
+    repeated = [label for label in labels if labels.count(label) > 1]
+    if repeated:
+        raise RunFileError(f"{name} has {repeated[0]} more than once", hint="leave one of them out")
+    return tuple(choices)
+
+
+class _NamedSettings(NamedTuple):
     """The name, the labels and the settings of a sweep's entry. ``SweepEntry`` explains them."""
 
     name: str
@@ -58,7 +175,7 @@ class Sweep:
             table has a column for each measure.
     """
 
-    dimensions: tuple[Dimension, ...]
+    dimensions: tuple[_Dimension, ...]
     entries: tuple[SweepEntry, ...]
     rows: tuple[str, ...]
     columns: tuple[str, ...] = ()
@@ -109,7 +226,7 @@ def sweep_of(content: Settings, folder: Path, *, short: bool = False, models: Da
     )
 
 
-def settings_in(content: Settings) -> list[NamedSettings]:
+def settings_in(content: Settings) -> list[_NamedSettings]:
     """Return the settings of each entry of a sweep file, before a check of their values.
 
     Raises:
@@ -118,7 +235,7 @@ def settings_in(content: Settings) -> list[NamedSettings]:
     return _planned({**content, "seeds": 1}, short=False)[1]
 
 
-def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[NamedSettings], tuple[int, ...]]:
+def _planned(content: Settings, *, short: bool) -> tuple[list[_Dimension], list[_NamedSettings], tuple[int, ...]]:
     """Return the dimensions of a sweep, the settings of its entries, and its seeds."""
     changes = _table(content, "short") if short else {}
     if short and not changes:
@@ -161,7 +278,7 @@ def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[N
         name = ", ".join(
             in_words(dimension.name, choice.label) for dimension, choice in zip(dimensions, chosen, strict=True)
         )
-        entries.append(NamedSettings(name, labels, merged(merged(base, varied), last)))
+        entries.append(_NamedSettings(name, labels, merged(merged(base, varied), last)))
     return dimensions, entries, seeds
 
 
