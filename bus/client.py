@@ -28,8 +28,7 @@ from fedbus.bus.stream.dead_letters import DeadLetter, send_to_dlq
 from fedbus.bus.stream.event_reader import EventReader
 from fedbus.bus.stream.live_reader import LiveReader
 from fedbus.bus.stream.publisher import Publisher, find_event, parsed
-from fedbus.bus.workers.backlogs import Measured, measure, measure_all
-from fedbus.bus.workers.consumer import PullConsumer, pull_consumer
+from fedbus.bus.workers.consumer import Measured, PullConsumer, measure, measure_all, pull_consumer
 from fedbus.bus.workers.retries import Retry, retry, settle
 
 __all__ = ["Bus", "BusStatistics", "CaughtUp", "Published"]

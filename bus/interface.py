@@ -1,11 +1,12 @@
 """The interface of the event bus that starts, labels, records and analyses runs.
 
 ``fedbus.bus.client.Bus`` implements it with a broker, and ``fedbus.bus.memory.bus.MemoryBus`` in the memory of one
-process. A contract test runs against both.
+process. A contract test runs against both. The functions here are those that both need.
 """
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
@@ -15,7 +16,9 @@ from typing import Protocol
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import Ref, RefWithin
+
+DEFAULT_TYPE = "application/octet-stream"
 
 
 @dataclass(frozen=True)
@@ -142,3 +145,15 @@ class EventBus(Protocol):
         self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
     ) -> AbstractAsyncContextManager[AsyncIterator[Stored | CaughtUp]]:
         """Iterate over the events that match ``filter``: first those that exist, then ``CaughtUp``, then new ones."""
+
+
+def reference_to(digest: str, size: int, media_type: str) -> Ref:
+    """Return the reference to the object with this SHA-256."""
+    return Ref(name=f"sha256-{digest}", size=size, sha256=digest, media_type=media_type)
+
+
+def part_of(content: bytes, ref: Ref) -> bytes | None:
+    """Return the bytes that a reference names within the content of its object; ``None`` if they do not match."""
+    if isinstance(ref, RefWithin):
+        content = content[ref.offset : ref.offset + ref.size]
+    return content if (len(content), hashlib.sha256(content).hexdigest()) == (ref.size, ref.sha256) else None

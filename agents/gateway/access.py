@@ -40,6 +40,11 @@ wrong tokens cause little load."""
 LOOKUP_S = 2.0
 """Timeout in seconds of such a look-up, because the client waits for its answer."""
 _CHALLENGE = {"WWW-Authenticate": 'Bearer realm="fedbus"'}
+_STATUS = {"role": 403, "too_many_failures": 429, "too_many_feeds": 429}
+SIGNATURE_CHARACTERS = 20
+"""Hexadecimal digits, which make 80 bits: too many to guess, and short enough for the name of a lease."""
+LEASE_LOOKUP_S = 3.0
+"""Seconds to find the tasks in the stream: less than the timeout of a handshake, so that the client gets an answer."""
 
 
 class Access:
@@ -180,20 +185,11 @@ def _bearer(scope: Scope) -> str:
     return token.strip() if scheme.lower() == "bearer" else ""
 
 
-_STATUS = {"role": 403, "too_many_failures": 429, "too_many_feeds": 429}
-
-
 def refusal(error: AccessRefusedError) -> Response:
     """Return the HTTP response for a refused request. Its text ends with the error's code."""
     status = _STATUS.get(error.code, 401)
     headers = {401: _CHALLENGE, 429: {"Retry-After": "60"}}.get(status)
     return PlainTextResponse(f"{error.message} [{error.code}]\n", status, headers)
-
-
-SIGNATURE_CHARACTERS = 20
-"""Hexadecimal digits, which make 80 bits: too many to guess, and short enough for the name of a lease."""
-LEASE_LOOKUP_S = 3.0
-"""Seconds to find the tasks in the stream: less than the timeout of a handshake, so that the client gets an answer."""
 
 
 class LeaseSigner:

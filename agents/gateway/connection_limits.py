@@ -25,6 +25,10 @@ FRAMES_PER_S, FRAMES_AT_ONCE = 2_000.0, 4_000
 well, so a limit for bytes is not enough."""
 MAX_FRAGMENTS = 1_024
 """Maximum number of frames of one message before its last one."""
+T = TypeVar("T")
+MIN_HOLD_S = 1.0
+"""Seconds before a connection may be evicted, unless its address has more connections than the newcomer's. A correct
+client usually finishes its handshake in that time."""
 
 
 @dataclass(frozen=True)
@@ -85,12 +89,6 @@ class FrameLimit:
             self._fragments = 0 if frame.fin else self._fragments + 1
         if self._left < 0 or self._fragments > MAX_FRAGMENTS:
             raise exceptions.ProtocolError("too many frames")
-
-
-T = TypeVar("T")
-MIN_HOLD_S = 1.0
-"""Seconds before a connection may be evicted, unless its address has more connections than the newcomer's. A correct
-client usually finishes its handshake in that time."""
 
 
 class AddressQueue(Generic[T]):

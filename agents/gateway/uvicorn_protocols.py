@@ -27,6 +27,14 @@ from fedbus.agents.gateway.connection_limits import (
     FrameLimit,
 )
 
+_TRANSPORT = "fedbus.transport"
+"""Key in the ``state`` of a request's scope for the transport below TLS. Only this one can be aborted in any state:
+asyncio's encrypted transport ignores an abort after it was closed twice."""
+_CLOSE_S = 2.0
+"""Seconds to wait for the peer's close frame before the socket is closed without it."""
+_LOOP_ITERATIONS = 4
+"""Iterations of the event loop from bytes in a socket to a message that the application has received."""
+
 
 class _LazyTls(SSLProtocol):
     """asyncio's TLS protocol for servers, with a smaller buffer for each connection.
@@ -64,15 +72,6 @@ class _LazyTls(SSLProtocol):
         super().connection_lost(exc)
         if not succeeded:
             self._inner.connection_lost(None)
-
-
-_TRANSPORT = "fedbus.transport"
-"""Key in the ``state`` of a request's scope for the transport below TLS. Only this one can be aborted in any state:
-asyncio's encrypted transport ignores an abort after it was closed twice."""
-_CLOSE_S = 2.0
-"""Seconds to wait for the peer's close frame before the socket is closed without it."""
-_LOOP_ITERATIONS = 4
-"""Iterations of the event loop from bytes in a socket to a message that the application has received."""
 
 
 def abort_connection(scope: Scope) -> None:

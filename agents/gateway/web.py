@@ -43,6 +43,30 @@ SHOWN_HOST = 100
 """Characters of a refused host in the response and the log: any client can send a long one."""
 _PLAIN_NAME = re.compile(rf"[a-z0-9_][a-z0-9_.-]{{0,{SHOWN_HOST - 1}}}")
 """A name that an operator can paste into a shell: none of its characters has a meaning there."""
+HASHED = "assets"
+"""The folder of files whose names contain a hash of their content, so that browsers can keep them."""
+NOT_BUILT = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
+<h1>The dashboard is not built</h1>
+<p>The gateway works and native clients can train, but there is no dashboard in {directory}.</p>
+<p>Build it: <code>npm ci &amp;&amp; npm run build</code> in <code>browser_client/</code>,
+or set <code>FEDBUS_GATEWAY_STATIC_DIR</code>.</p>
+"""
+CONTENT_POLICY = (
+    "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'; connect-src 'self'; "
+    "img-src 'self'; style-src 'self'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+SECURITY_HEADERS = {
+    "Content-Security-Policy": CONTENT_POLICY,
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "no-referrer",
+}
+ISOLATION_HEADERS = {
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Embedder-Policy": "require-corp",
+    "Cross-Origin-Resource-Policy": "same-origin",
+}
+"""Headers for cross-origin isolation, without which browsers do not let a page train with several threads."""
 
 
 class HostRefusedError(FedbusError):
@@ -141,10 +165,6 @@ def _is_address(name: str) -> bool:
     return True
 
 
-HASHED = "assets"
-"""The folder of files whose names contain a hash of their content, so that browsers can keep them."""
-
-
 class DashboardFiles(StaticFiles):
     """Serves the compressed file ``NAME.gz``, if it exists, instead of ``NAME`` to browsers that accept gzip."""
 
@@ -172,30 +192,6 @@ class DashboardFiles(StaticFiles):
         if path.parent.name == HASHED:
             response.headers["Cache-Control"] = "public, max-age=31536000, immutable"
         return response
-
-
-NOT_BUILT = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
-<h1>The dashboard is not built</h1>
-<p>The gateway works and native clients can train, but there is no dashboard in {directory}.</p>
-<p>Build it: <code>npm ci &amp;&amp; npm run build</code> in <code>browser_client/</code>,
-or set <code>FEDBUS_GATEWAY_STATIC_DIR</code>.</p>
-"""
-CONTENT_POLICY = (
-    "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'; connect-src 'self'; "
-    "img-src 'self'; style-src 'self'; "
-    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-)
-SECURITY_HEADERS = {
-    "Content-Security-Policy": CONTENT_POLICY,
-    "X-Content-Type-Options": "nosniff",
-    "Referrer-Policy": "no-referrer",
-}
-ISOLATION_HEADERS = {
-    "Cross-Origin-Opener-Policy": "same-origin",
-    "Cross-Origin-Embedder-Policy": "require-corp",
-    "Cross-Origin-Resource-Policy": "same-origin",
-}
-"""Headers for cross-origin isolation, without which browsers do not let a page train with several threads."""
 
 
 class WithHeaders:

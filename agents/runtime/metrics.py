@@ -23,7 +23,7 @@ from fedbus.agents.runtime.metric_values import MetricSource, MetricValue
 from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
-from fedbus.bus.workers.backlogs import Measured
+from fedbus.bus.workers.consumer import Measured
 
 SHOWN = 20
 """Maximum number of unreadable events that ``/readyz`` lists, so that its answer stays short."""

@@ -1,30 +1,52 @@
-"""The first connection to a broker: wait until it can be reached, and explain why it refuses."""
+"""Reach a broker: wait for the first connection, explain a refusal, check the version, and find the broker again.
+
+After a lost connection, the broker may come back on another port, with other logins, or without the events that it had.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
+import re
 import ssl
+import time
 from collections.abc import Awaitable, Callable
+from datetime import datetime
 from typing import Any
 
 import nats.errors
+from nats.aio.client import Client
+from nats.js.api import StreamInfo
+from nats.js.errors import APIError
 
 from fedbus.bus.broker.error_codes import reason, refusal
-from fedbus.bus.broker.outdated_broker import may_be_unknown
-from fedbus.bus.broker.server_check import TlsEnforcingClient, TlsMissingError
+from fedbus.bus.broker.nats_client import NatsClient, TlsMissingError
+from fedbus.bus.broker.permissions import may_be_unknown
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.errors import BrokerUnavailableError
-from fedbus.bus.process.logs import REMIND_S
+from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError, ServerTooOldError
+from fedbus.bus.process.logs import REMIND_S, ThrottledLog
 
 CANCEL_AGAIN_S = 0.1
 """Seconds between two cancellations of an attempt to connect, because nats-py 2.16 can swallow one."""
+GRACE_S = 15.0
+"""Seconds for which a broker may lack events after a reconnect. A member of a cluster that has just started copies them
+from the others first."""
+_PAUSE_S = 0.1
+"""Seconds between checks of the event stream."""
+log = logging.getLogger(__name__)
+OLDEST = (2, 10, 0)
+"""The oldest version that completes a run."""
+RELIABLE = (2, 12, 5)
+"""The oldest version that passes ``tests/broker/bus``. Servers before 2.12 lack atomic batches, and those before 2.11
+batched direct get. Earlier releases of 2.12 can stall if objects or consumers are deleted while they are in use."""
+UPGRADE = f"upgrade it to {'.'.join(map(str, RELIABLE))} or later, or use the bundled one: `fedbus broker`"
 
 
 class Connector:
     """Opens the first connection of a client. Pass the client's errors to ``record_error``."""
 
-    def __init__(self, nc: TlsEnforcingClient, settings: BusSettings) -> None:
+    def __init__(self, nc: NatsClient, settings: BusSettings) -> None:
         self._nc = nc
         self._settings = settings
         self._first_error: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -152,3 +174,86 @@ async def _cancel(connecting: asyncio.Task[None]) -> None:
         connecting.cancel()
         await asyncio.wait({connecting}, timeout=CANCEL_AGAIN_S)
     await asyncio.gather(connecting, return_exceptions=True)
+
+
+class BrokerLocator:
+    """Updates a client's address and login while it reconnects.
+
+    Attributes:
+        settings: the last known address and login of the broker.
+    """
+
+    def __init__(self, load_settings: Callable[[], BusSettings]) -> None:
+        self._load_settings = load_settings
+        self._waiting_log = ThrottledLog(log.warning)
+        self.settings = load_settings()
+
+    def update(self, nc: Client, error: Exception | None = None) -> None:
+        """Point the client's next attempt at the broker's current address, and log why it is not connected.
+
+        Args:
+            nc: a client that is reconnecting.
+            error: the error of its last attempt.
+        """
+        try:
+            latest = self._load_settings()
+            if latest.inbox_prefix != self.settings.inbox_prefix:
+                # Replies would go to an inbox that this client has not subscribed to.
+                self._waiting_log.waits(f"the login of this process has changed to {latest.user}: restart it")
+            elif latest != self.settings:
+                nc.set_server_pool(latest.servers)
+                # nats-py 2.16 reads the options for each attempt.
+                nc.options.update(latest.login)
+                self.settings = latest
+        except (ValueError, nats.errors.Error) as wrong:
+            # The text of the error may contain a login.
+            self._waiting_log.waits(f"cannot use the new settings of the broker: {type(wrong).__name__}")
+        hint = refusal(error)
+        refusing = "but" if isinstance(error, TlsMissingError) else "which refuses:"
+        refused = f", {refusing} {reason(error)}; {hint}" if hint else ""
+        self._waiting_log.waits(f"lost the broker; reconnecting to {self.settings.place}{refused}")
+
+    def reconnected(self) -> None:
+        """Reset the log, so that the next lost connection is reported immediately."""
+        self._waiting_log.over()
+
+
+async def is_same_stream(get_info: Callable[[], Awaitable[StreamInfo]], created: datetime | None, newest: int) -> bool:
+    """Return whether the event stream was created at ``created``, and still has the event with sequence ``newest``.
+
+    If it lacks events that this process has read, their sequences will be used again for other events, which the
+    process would skip. The broker has ``GRACE_S`` seconds to get them from other members of its cluster.
+    """
+    deadline = time.monotonic() + GRACE_S
+    while True:
+        try:
+            info = await get_info()
+        except (APIError, PermissionDeniedError):
+            pass
+        else:
+            if info.created != created:
+                return False
+            if info.state.last_seq >= newest:
+                return True
+        if time.monotonic() > deadline:
+            return False
+        await asyncio.sleep(_PAUSE_S)
+
+
+def check_server_version(text: str, place: str) -> str:
+    """Check the version in a server's greeting or in ``nats-server --version``. Return a warning, or an empty text.
+
+    Args:
+        place: address or path of the server, for the message.
+
+    Raises:
+        ServerTooOldError: the version is older than ``OLDEST``. A text without a version is accepted.
+    """
+    found = re.search(r"(\d+)\.(\d+)\.(\d+)", text)
+    if found is None or (version := tuple(map(int, found.groups()))) >= RELIABLE:
+        return ""
+    if version < OLDEST:
+        raise ServerTooOldError(
+            f"nats-server {found[0]} at {place} is too old, fedbus needs {OLDEST[0]}.{OLDEST[1]}", hint=UPGRADE
+        )
+    return f"nats-server {found[0]} at {place} completes runs, but agents can stall with it after a fault"

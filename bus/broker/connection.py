@@ -18,14 +18,10 @@ from nats.aio.client import Client
 from nats.js import JetStreamContext
 from nats.js.api import RawStreamMsg, StreamInfo
 
-from fedbus.bus.broker.cancellation import best_effort, cancellable
-from fedbus.bus.broker.connect import Connector
+from fedbus.bus.broker.connect import UPGRADE, BrokerLocator, Connector, check_server_version, is_same_stream
 from fedbus.bus.broker.error_codes import OUTAGES, is_outage, reason, refusal
-from fedbus.bus.broker.multi_replies import Inboxes
-from fedbus.bus.broker.outdated_broker import is_own_inbox, outdated, should_allow
-from fedbus.bus.broker.reconnect import BrokerLocator, is_same_stream
-from fedbus.bus.broker.refused_requests import Attempt, TrackingClient, current_attempt
-from fedbus.bus.broker.server_version import UPGRADE, check_server_version
+from fedbus.bus.broker.nats_client import Attempt, Inboxes, NatsClient, best_effort, cancellable, current_attempt
+from fedbus.bus.broker.permissions import is_own_inbox, outdated, should_allow
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError
 from fedbus.bus.schemas.subjects import EVENT_STREAM
@@ -64,7 +60,7 @@ class BrokerConnection:
 
     def __init__(self, load_settings: Callable[[], BusSettings]) -> None:
         self._locator = BrokerLocator(load_settings)
-        client = TrackingClient()
+        client = NatsClient()
         self.nc: Client = client
         self.js: JetStreamContext = self.nc.jetstream()
         self.inboxes = Inboxes(self.nc)

@@ -7,7 +7,7 @@ import ssl
 import nats.errors
 import nats.js.errors
 
-from fedbus.bus.broker.server_check import TlsMissingError
+from fedbus.bus.broker.nats_client import TlsMissingError
 
 WRONG_LAST_SEQUENCE = 10071
 """JetStream's error code for a conditional message whose subject has another last sequence than expected."""

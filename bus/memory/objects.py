@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
-from fedbus.bus.objects.refs import DEFAULT_TYPE, part_of, reference_to
+from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.values import Ref, RefWithin
 

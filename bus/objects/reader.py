@@ -15,8 +15,8 @@ from uuid import uuid4
 
 from fedbus.bus.broker.topology import BUCKET
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
+from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta
-from fedbus.bus.objects.refs import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 SMALL = 4 << 20

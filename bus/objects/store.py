@@ -20,9 +20,9 @@ from fedbus.bus.broker.error_codes import is_outage
 from fedbus.bus.broker.pipelining import MAX_BATCH, Pipeline
 from fedbus.bus.broker.topology import BUCKET
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
+from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import CHUNK, Bucket
 from fedbus.bus.objects.reader import ObjectReader
-from fedbus.bus.objects.refs import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.process.batches import in_batches
 from fedbus.bus.schemas.subjects import upload_name
 from fedbus.bus.schemas.values import Ref, RefWithin

@@ -13,8 +13,8 @@ from datetime import UTC, datetime, timedelta
 
 from nats.aio.msg import Msg
 
-from fedbus.bus.broker.cancellation import best_effort
 from fedbus.bus.broker.connection import BrokerConnection
+from fedbus.bus.broker.nats_client import best_effort
 
 EXPIRES_S = 10.0
 """Seconds after which the broker ends a pull request. If it does not, the consumer has probably been deleted."""

@@ -10,8 +10,7 @@ from playwright.async_api import Browser, expect
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import UserResults, user_results
-from fedbus.agents.core.views.user_summary import summary_of
+from fedbus.agents.core.views.user_results import UserResults, summary_of, user_results
 from fedbus.agents.tools.analysis.report.write import render_html
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.builders import RUN

@@ -14,7 +14,7 @@ import numpy as np
 import onnx
 from numpy.typing import NDArray
 
-from fedbus.agents.client.speed import SIZE
+from fedbus.agents.client.trainer import SIZE
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ErrorMessage,

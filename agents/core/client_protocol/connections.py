@@ -16,6 +16,11 @@ from fedbus.bus.schemas.values import Ref
 PUSHED_REMEMBERED = 4096
 """Maximum number of objects per connection that are remembered as pushed, which means sent without a request. If
 there are more, the oldest is forgotten and may be pushed again."""
+BanKey = str | tuple[str, str]
+"""A client's name, or a token's name and an IP address."""
+REMEMBERED = 4096
+"""Number of remembered clients and addresses with rejected updates. Once it is reached, the gateway forgets those whose
+last rejection is longer ago than a ban lasts."""
 
 
 @dataclass(eq=False)
@@ -119,13 +124,6 @@ class Upload:
     data: memoryview | None = None
     void: bool = False
     at_work: bool = False
-
-
-BanKey = str | tuple[str, str]
-"""A client's name, or a token's name and an IP address."""
-REMEMBERED = 4096
-"""Number of remembered clients and addresses with rejected updates. Once it is reached, the gateway forgets those whose
-last rejection is longer ago than a ban lasts."""
 
 
 class ClientRegistry:

@@ -1,4 +1,4 @@
-"""Connections of clients: handshake, replacement, timeout and end.
+"""Connections of clients: handshake, refusal of outdated clients, replacement, timeout and end.
 
 This module does no I/O itself. It queues *effects*, such as ``CheckToken``, which the gateway performs.
 """
@@ -6,6 +6,7 @@ This module does no I/O itself. It queues *effects*, such as ``CheckToken``, whi
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Iterable
 
 from fedbus.agents.core.client_protocol.access import OPEN, AccessRefusedError, Grant, TokenBucket
@@ -30,7 +31,6 @@ from fedbus.agents.core.client_protocol.messages import (
     ProtocolError,
     Welcome,
 )
-from fedbus.agents.core.client_protocol.outdated_clients import why_outdated, why_unable
 from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.uploads import Uploads
 
@@ -39,6 +39,9 @@ HELLO_S = 5.0
 """Seconds that a handshake may take. Until it ends, a connection without a valid token occupies a slot."""
 MAX_OUTDATED = 1_000
 """Maximum number of clients of earlier versions whose names are remembered, to show the operator their number."""
+_BROWSER = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")
+_NATIVE = frozenset({"onnxruntime-training native", "synthetic native"})
+_ANY_NATIVE = _NATIVE | {"onnxruntime native", "onnxruntime native, converted"}
 
 
 class Presence:
@@ -207,3 +210,37 @@ class Presence:
         self._effects.send(connection, message)
         if meaning.fatal or connection.errors >= self._limits.max_errors:
             self.close(connection, close_reason_after(error.code), now)
+
+
+def why_outdated(hello: Hello) -> str | None:
+    """Return what the user of a client has to do that cannot read the current task spec; None for all other clients.
+
+    Such clients of earlier fedbus versions send the current protocol version, but fail every task, because they need
+    the field ``optimizer``, which current task specs omit. They never send ``speed``, which current clients always do,
+    and they name one of a few engines. A third-party client may omit ``speed`` as well, but names its own engine.
+    """
+    if "speed" in hello.model_fields_set:
+        return None
+    if _BROWSER.fullmatch(hello.engine):
+        return "this page is older than its gateway and cannot do the tasks: reload the page"
+    if hello.engine in _NATIVE:
+        return "this client is older than its gateway and cannot do the tasks: install the gateway's version of fedbus"
+    return None
+
+
+def why_unable(hello: Hello) -> str | None:
+    """Return what the user of a client has to do that is too old for ``runs.needs_new_clients``; None for all others.
+
+    Pages of earlier versions ignore the settings of methods such as FedProx, and would train without them. Native
+    clients of earlier versions fail every such task.
+    """
+    if hello.methods:
+        return None
+    if hello.engine.startswith("onnxruntime-web"):
+        return "this page is older than its gateway and does not know a run's training method: reload the page"
+    if hello.engine in _ANY_NATIVE:
+        return (
+            "this client is older than its gateway and does not know a run's training method: install the gateway's "
+            "version of fedbus"
+        )
+    return None

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from datetime import UTC
 
 from fedbus.agents.core.client_protocol.leases import TaskKey
-from fedbus.agents.core.client_protocol.outdated_clients import needs_new_clients
 from fedbus.agents.core.client_protocol.upload_rules import Expected
+from fedbus.agents.core.rounds.settings import uses_methods
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
@@ -291,6 +291,11 @@ class Runs:
             largest_value=plan.largest_value,
             epochs=task.epochs,
         )
+
+
+def needs_new_clients(config: RunConfig) -> bool:
+    """Return whether clients of earlier versions cannot do the tasks of a run with these settings."""
+    return uses_methods(config) or config.training.stragglers is not None
 
 
 def _end_round(run: _OpenRun, data: RoundClosed | RoundFailed) -> Ended | None:

@@ -35,6 +35,33 @@ OTHERS_DELAY_S = 0.5
 FIRST_DELAY_S, MAX_DELAY_S = 1.0, 8.0
 """First and longest delay in seconds until a declined task is delivered again, if all clients that can probably do it
 have declined it. The delay doubles each time."""
+WINDOW = 100
+"""Number of latest durations per run that count, so that the timeouts follow a run whose tasks become slower or
+faster."""
+MAX_RUNS = 64
+"""Maximum number of runs whose durations are remembered. The run whose last duration is oldest is forgotten first."""
+MIN_DURATIONS = 5
+"""Minimum number of durations to compute a run's timeout from. Fewer reveal too little about slow tasks."""
+FIRST_SHARE = 4
+"""With fewer durations than that, the timeout is the length of the round divided by this. So another client can still
+do the task."""
+QUANTILE, TIMEOUT_FACTOR = 0.9, 4.0
+"""The timeout is this multiple of this quantile of the durations, so that a few stuck tasks do not lengthen it."""
+MIN_TIMEOUT_S = 5.0
+"""Minimum seconds of a timeout that follows from durations, except in rounds shorter than twice this. For short tasks,
+delays of the network matter more than the durations."""
+PROGRESS_FACTOR = 4.0
+"""While its client makes progress, a task can take this multiple of the round's length. After that, it times out. Each
+timeout of the task halves this, so that clients that only pretend to make progress cannot keep it for long."""
+BACKUP_FACTOR = 2.0
+"""An idle client may back a task up after this multiple of the median duration, and sooner on a slow device."""
+FIRST_BACKUP_S = 3.0
+"""Seconds until a backup while the run has no duration yet, for a device of usual speed."""
+MIN_BACKUP_S = 1.0
+"""Seconds until the earliest backup. A sooner one would often repeat a task that is almost done."""
+MAX_DOUBLINGS = 20
+"""Maximum number of times that a timeout doubles, so that it stays finite. It reaches the round's deadline long
+before."""
 
 
 @dataclass
@@ -91,35 +118,6 @@ class DeclinedTasks:
     def forget(self, key: TaskKey) -> None:
         """Forget a task that is over."""
         self._tasks.pop(key, None)
-
-
-WINDOW = 100
-"""Number of latest durations per run that count, so that the timeouts follow a run whose tasks become slower or
-faster."""
-MAX_RUNS = 64
-"""Maximum number of runs whose durations are remembered. The run whose last duration is oldest is forgotten first."""
-MIN_DURATIONS = 5
-"""Minimum number of durations to compute a run's timeout from. Fewer reveal too little about slow tasks."""
-FIRST_SHARE = 4
-"""With fewer durations than that, the timeout is the length of the round divided by this. So another client can still
-do the task."""
-QUANTILE, TIMEOUT_FACTOR = 0.9, 4.0
-"""The timeout is this multiple of this quantile of the durations, so that a few stuck tasks do not lengthen it."""
-MIN_TIMEOUT_S = 5.0
-"""Minimum seconds of a timeout that follows from durations, except in rounds shorter than twice this. For short tasks,
-delays of the network matter more than the durations."""
-PROGRESS_FACTOR = 4.0
-"""While its client makes progress, a task can take this multiple of the round's length. After that, it times out. Each
-timeout of the task halves this, so that clients that only pretend to make progress cannot keep it for long."""
-BACKUP_FACTOR = 2.0
-"""An idle client may back a task up after this multiple of the median duration, and sooner on a slow device."""
-FIRST_BACKUP_S = 3.0
-"""Seconds until a backup while the run has no duration yet, for a device of usual speed."""
-MIN_BACKUP_S = 1.0
-"""Seconds until the earliest backup. A sooner one would often repeat a task that is almost done."""
-MAX_DOUBLINGS = 20
-"""Maximum number of times that a timeout doubles, so that it stays finite. It reaches the round's deadline long
-before."""
 
 
 class TaskDeadlines:

@@ -32,6 +32,22 @@ FIRST_SLOTS = 8
 """Maximum number of tasks for a client that is not proven. If it does nothing, only these tasks wait for it."""
 FAULTS_PER_HALVING = 4
 """Faults that halve a token's capacity. One fault halves a client's, but a token's faults come from many clients."""
+WINDOW = 100
+"""Number of latest accepted updates that count. The median speed of their clients is the usual speed."""
+MAX_HALVINGS = 2
+"""Maximum result of ``Speeds.halvings``. So all devices of at most a quarter of the usual speed are treated alike."""
+IDLE_S = 0.25
+"""Seconds that a client waits until it is idle. The gateway usually needs less to fetch an open task, so that clients
+rarely back up a task while open ones arrive."""
+MAX_FETCH = 256
+"""The gateway fetches tasks from the broker for its waiting clients. Once a fetch requests at least this many, further
+clients wait for the next one, which starts as soon as these tasks are assigned."""
+Rank = tuple[bool, int, int, int]
+"""A client's rank for an open task that no client has declined; the smallest comes first.
+
+Its elements: whether the client is not proven, its number of faults (such as timeouts), its number of leases, and the
+slowness of its device.
+"""
 
 
 class Reputation:
@@ -103,12 +119,6 @@ def _change(faults: OrderedDict[str, int], name: str, by: int) -> None:
         faults.popitem(last=False)
 
 
-WINDOW = 100
-"""Number of latest accepted updates that count. The median speed of their clients is the usual speed."""
-MAX_HALVINGS = 2
-"""Maximum result of ``Speeds.halvings``. So all devices of at most a quarter of the usual speed are treated alike."""
-
-
 class Speeds:
     """Recognises slow devices by comparing the speeds that clients report, in GFLOP/s, with the usual speed.
 
@@ -136,14 +146,6 @@ class Speeds:
         return min(MAX_HALVINGS, floor(log2(self._usual / speed)))
 
 
-IDLE_S = 0.25
-"""Seconds that a client waits until it is idle. The gateway usually needs less to fetch an open task, so that clients
-rarely back up a task while open ones arrive."""
-MAX_FETCH = 256
-"""The gateway fetches tasks from the broker for its waiting clients. Once a fetch requests at least this many, further
-clients wait for the next one, which starts as soon as these tasks are assigned."""
-
-
 @dataclass(frozen=True)
 class ScheduledTask:
     """The client that gets a task, and the older lease that it replaces, if any."""
@@ -151,14 +153,6 @@ class ScheduledTask:
     client: str
     connection: ClientSession
     instead_of: Lease | None
-
-
-Rank = tuple[bool, int, int, int]
-"""A client's rank for an open task that no client has declined; the smallest comes first.
-
-Its elements: whether the client is not proven, its number of faults (such as timeouts), its number of leases, and the
-slowness of its device.
-"""
 
 
 class RankedQueue:

@@ -1,6 +1,6 @@
 """The accuracy for each user with the base model and with the newest model, computed from the events of a run.
 
-It is measured in one of two ways:
+``summary_of`` reduces it to means, spread and distribution. It is measured in one of two ways:
 
 - ``held-back``: on the examples that the run held back from the user (``RunConfig.held_back``). Clients report the
   predictions for all examples of their tasks, made with the model that the round starts from. So the model of the last
@@ -16,6 +16,7 @@ has the expected results for both. All sums are taken in the same order, so that
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -24,6 +25,7 @@ from typing import Any, Literal
 
 import numpy as np
 from numpy.typing import NDArray
+from pydantic import Field
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import (
@@ -37,10 +39,15 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_config import REGRESSION
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.values import Frozen
 
 MeasuredOn = Literal["held-back", "classes"]
 Floats = NDArray[np.float64]
 Labels = tuple[int | None, ...]
+BINS = 10
+"""Ranges of accuracy in a distribution. Each covers 10 percentage points."""
+MOST_LISTED = 20
+"""Users with the lowest accuracy that a summary lists. A run can have 100,000 users."""
 
 
 class NoUserResultsError(FedbusError):
@@ -272,3 +279,127 @@ def _left_out(labels: Labels, of_task: Labels) -> tuple[int, ...]:
 def _correct(labels: Labels, indices: Sequence[int], data: UpdateSubmitted) -> int:
     predictions = data.metrics.predictions
     return sum(index < len(predictions) and predictions[index] == labels[index] for index in indices)
+
+
+class Distribution(Frozen):
+    """The distribution of the users' accuracies with one model. Accuracies are fractions of 1."""
+
+    mean: float = Field(description="mean over the users")
+    weighted_mean: float = Field(description="mean over the users, weighted by their numbers of labelled examples")
+    standard_deviation: float = Field(description="spread over the users")
+    worst_tenth: float = Field(description="mean over the tenth of the users with the lowest accuracy, at least one")
+    best_tenth: float = Field(description="mean over the tenth of the users with the highest accuracy, at least one")
+    histogram: tuple[int, ...] = Field(description="number of users with 0 to 10 %, 10 to 20 %, … accuracy")
+
+
+class UserAccuracy(Frozen):
+    """One user: number of labelled examples, and accuracy with each model as a fraction of 1."""
+
+    user: str
+    examples: int
+    before: float
+    after: float
+    alone: float | None = Field(default=None, exclude_if=lambda accuracy: accuracy is None)
+
+
+class UserSummary(Frozen):
+    """The accuracy for each user with the base model (``before``) and with the model of ``round`` (``after``)."""
+
+    measured_on: MeasuredOn = Field(
+        description="held-back: examples that the run held back from each user; classes: held-out examples, weighted "
+        "by the classes of each user's labels"
+    )
+    round: int = Field(description="round of the newest model that was measured")
+    users: int = Field(description="number of users that count")
+    hostile: int = Field(description="number of hostile users, who do not count")
+    unmeasured: int = Field(description="number of other users who do not count, as nothing was measured for them")
+    wrong_labels: float = Field(
+        default=0.0,
+        description="share of the held-back examples with a label made wrong on purpose, to simulate errors",
+        exclude_if=lambda share: not share,
+    )
+    personal: bool = Field(
+        default=False,
+        description="true: after the run, each user has a personal model",
+        exclude_if=lambda personal: not personal,
+    )
+    better: int = Field(description="number of users whose accuracy is higher than with the base model")
+    worse: int = Field(description="number of users whose accuracy is lower than with the base model")
+    before: Distribution
+    after: Distribution
+    alone: Distribution | None = Field(
+        default=None,
+        description="models that were trained on the examples of each user alone, if they were computed",
+        exclude_if=lambda alone: alone is None,
+    )
+    better_than_alone: int | None = Field(
+        default=None,
+        description="number of users for whom the run's model is better than their own",
+        exclude_if=lambda count: count is None,
+    )
+    worse_than_alone: int | None = Field(
+        default=None,
+        description="number of users for whom the run's model is worse than their own",
+        exclude_if=lambda count: count is None,
+    )
+    lowest: tuple[UserAccuracy, ...] = Field(
+        description=f"the tenth of the users with the lowest accuracy after the run, at most {MOST_LISTED}"
+    )
+
+
+def summary_of(results: UserResults) -> UserSummary:
+    """Return the summary of the users' results."""
+    lowest = np.argsort(results.after, kind="stable")[: min(_tenth(len(results.users)), MOST_LISTED)]
+    weights, alone = results.examples.astype(float), results.alone
+    return UserSummary(
+        measured_on=results.measured_on,
+        round=results.round,
+        users=len(results.users),
+        hostile=results.hostile,
+        unmeasured=results.unmeasured,
+        wrong_labels=results.wrong_labels,
+        personal=results.personal,
+        better=int(np.count_nonzero(results.after > results.before)),
+        worse=int(np.count_nonzero(results.after < results.before)),
+        before=distribution(results.before, weights),
+        after=distribution(results.after, weights),
+        alone=None if alone is None else distribution(alone, weights),
+        better_than_alone=None if alone is None else int(np.count_nonzero(results.after > alone)),
+        worse_than_alone=None if alone is None else int(np.count_nonzero(results.after < alone)),
+        lowest=tuple(
+            UserAccuracy(
+                user=results.users[index],
+                examples=int(results.examples[index]),
+                before=float(results.before[index]),
+                after=float(results.after[index]),
+                alone=None if alone is None else float(alone[index]),
+            )
+            for index in lowest.tolist()
+        ),
+    )
+
+
+def distribution(accuracies: Floats, weights: Floats) -> Distribution:
+    """Return the distribution of accuracies [n] of users with these weights [n], n >= 1."""
+    count, tenth, ordered = len(accuracies), _tenth(len(accuracies)), np.sort(accuracies)
+    mean = _sum(accuracies) / count
+    return Distribution(
+        mean=mean,
+        weighted_mean=_sum(accuracies * weights) / _sum(weights),
+        standard_deviation=math.sqrt(_sum((accuracies - mean) ** 2) / count),
+        worst_tenth=_sum(ordered[:tenth]) / tenth,
+        best_tenth=_sum(ordered[-tenth:]) / tenth,
+        histogram=tuple(
+            np.bincount(np.minimum((accuracies * BINS).astype(np.int64), BINS - 1), minlength=BINS).tolist()
+        ),
+    )
+
+
+def _tenth(users: int) -> int:
+    """Return how many users are the worst tenth, at least one."""
+    return -(-users // 10)
+
+
+def _sum(values: Floats) -> float:
+    """Return the sum in the order of the values, as the dashboard computes it. ``values.sum()`` rounds differently."""
+    return float(np.cumsum(values)[-1])

@@ -22,9 +22,9 @@ from fedbus.agents.runtime.engines import choose
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.bus.broker.connect import UPGRADE, check_server_version
 from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.server import check_port_free, find_nats_server
-from fedbus.bus.broker.server_version import UPGRADE, check_server_version
 from fedbus.bus.errors import FedbusError, ServerTooOldError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.payload import OPERATOR

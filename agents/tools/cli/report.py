@@ -12,8 +12,7 @@ import typer
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, user_results
-from fedbus.agents.core.views.user_summary import summary_of
+from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, summary_of, user_results
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
     build_report,

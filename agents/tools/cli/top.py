@@ -45,7 +45,7 @@ from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError
 from fedbus.bus.process.tasks import background, gather_or_cancel
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
-from fedbus.bus.workers.backlogs import Measured
+from fedbus.bus.workers.consumer import Measured
 
 POLL_S, ANSWER_S = 2.0, 1.0
 """Seconds between two requests to broker and gateway, and to wait for an answer of the broker."""

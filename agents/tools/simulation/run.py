@@ -44,9 +44,9 @@ from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals
 from fedbus.agents.tools.simulation.learner import RoundInputs, Vector
 from fedbus.agents.tools.simulation.workers import Elastic
+from fedbus.bus.interface import DEFAULT_TYPE, reference_to
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.objects.refs import DEFAULT_TYPE, reference_to
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.bus.broker import reconnect
+from fedbus.bus.broker import connect
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
@@ -65,7 +65,7 @@ async def test_all_that_is_under_way_goes_on_when_the_broker_has_another_port_an
 async def test_a_store_that_went_back_in_time_ends_the_bus_of_whoever_has_read_more(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(reconnect, "GRACE_S", 0.5)
+    monkeypatch.setattr(connect, "GRACE_S", 0.5)
     store, backup = tmp_path / "store", tmp_path / "backup"
     async with embedded_server(store) as first, Bus.connect(first.settings, name="test") as bus:
         await bus.publish(failed("shop", 1))

@@ -13,8 +13,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import choice_note, name_of
 from fedbus.agents.core.views.metric import ACCURACY, metric_of
-from fedbus.agents.core.views.user_results import MeasuredOn
-from fedbus.agents.core.views.user_summary import UserSummary
+from fedbus.agents.core.views.user_results import MeasuredOn, UserSummary
 from fedbus.agents.tools.analysis.report.build import ClassReport, Report, RoundReport
 from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
 

@@ -9,7 +9,7 @@ from html import escape
 from pathlib import Path
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
-from fedbus.agents.core.views.user_summary import UserSummary
+from fedbus.agents.core.views.user_results import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.tools.analysis.report.build import Report
 from fedbus.bus.errors import ObjectMissingError

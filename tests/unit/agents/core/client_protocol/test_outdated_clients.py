@@ -7,7 +7,8 @@ import json
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import Assignment, ErrorMessage, Hello, Ready, parse_client_message
-from fedbus.agents.core.client_protocol.outdated_clients import needs_new_clients, why_outdated
+from fedbus.agents.core.client_protocol.presence import why_outdated
+from fedbus.agents.core.client_protocol.runs import needs_new_clients
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from tests.builders import assigned, config, planned, run_started

@@ -16,8 +16,7 @@ from fedbus.agents.tools.cli.run_list import update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
 from fedbus.agents.tools.cli.top import BusPicture, BusView, bus_json
 from fedbus.agents.tools.system import AGENTS
-from fedbus.bus.workers.backlogs import Measured
-from fedbus.bus.workers.consumer import Backlog
+from fedbus.bus.workers.consumer import Backlog, Measured
 from tests.builders import RUN, START, config, labelled, run_started
 from tests.vectors.run_views import Case, evaluated
 

@@ -1,0 +1,202 @@
+"""Extend nats-py where it is unsafe or slow, loses a cancellation, or cannot receive a reply of several messages."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import re
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+import nats.errors
+from nats.aio.client import Client
+from nats.aio.msg import Msg
+
+T = TypeVar("T")
+BEST_EFFORT_S = 0.4
+"""Seconds for a call that should not delay the end of a program."""
+_HEADER = re.compile(rb"(?m)^([!-9;-~]+)[ \t]*:[ \t]*([^\r\n]*)")
+
+
+@dataclass(eq=False)
+class Attempt:
+    """One attempt of a request. Its subjects are recorded, because a refusal of the broker names only the subject.
+
+    Attributes:
+        subjects: subjects that the attempt published on.
+        denied: the subject that the broker refused, if any.
+    """
+
+    subjects: set[str] = field(default_factory=set)
+    denied: str | None = None
+
+
+current_attempt: ContextVar[Attempt | None] = ContextVar("attempt", default=None)
+
+
+class TlsMissingError(nats.errors.Error):
+    """The address begins with ``tls://``, but the server does not offer TLS."""
+
+    def __str__(self) -> str:
+        return "the server does not offer TLS, so the login was not sent"
+
+
+class NatsClient(Client):
+    """A nats-py client with safer connections, faster headers, and a record of each attempt's subjects."""
+
+    @property
+    def lacks_greeting(self) -> bool:
+        """Whether a server accepted the connection but has not sent a greeting. An HTTP server never sends one."""
+        return self._current_server is not None and not self._server_info
+
+    async def publish(self, subject: str, *args: Any, **options: Any) -> None:
+        """Publish a message, and record its subject in the current attempt."""
+        if (attempt := current_attempt.get()) is not None:
+            attempt.subjects.add(subject)
+        await super().publish(subject, *args, **options)
+
+    async def _connect_to_server(self, s: Any) -> None:
+        """Join lines before they are written.
+
+        nats-py passes them to asyncio's ``writelines``. From Python 3.12 to 3.13.5, that raises a TypeError once the
+        connection is lost (https://github.com/python/cpython/issues/136234), which ends the writing task or interrupts
+        ``close``. ``write`` drops the data instead, and the reading task notices the loss.
+        """
+        await super()._connect_to_server(s)
+        transport: Any = self._transport
+        transport.writelines = lambda lines: transport.write(b"".join(lines))
+
+    async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
+        """Send the login only over TLS if one of the addresses begins with ``tls://``, also when reconnecting.
+
+        nats-py 2.16 lets the server decide whether to encrypt, and may send the password in plain text.
+        """
+        # One address is enough, because other addresses of the same cluster often have no scheme.
+        if initial_connection and any(server.uri.scheme == "tls" for server in self._server_pool):
+            if not (info.get("tls_required") or info.get("tls_available")):
+                transport: Any = self._transport
+                transport.close()
+                raise TlsMissingError
+            # If TLS is optional, the server only states that it is available, and nats-py would not use it.
+            info["tls_required"] = True
+        await super()._process_info(info, initial_connection)
+
+    @staticmethod
+    def _parse_header_lines(raw: bytes) -> dict[str, str]:
+        # Every stored event has headers, and nats-py 2.16 checks each character of their names in Python.
+        return {name.decode(): value.rstrip().decode("utf-8", "replace") for name, value in _HEADER.findall(raw)}
+
+
+async def cancellable(call: Awaitable[T]) -> T:
+    """Return the result of a nats-py call, but raise CancelledError if the task was cancelled meanwhile.
+
+    nats-py 2.16 can lose a cancellation. Its requests use ``asyncio.wait_for``, which in Python 3.11 returns the
+    result if it arrives together with the cancellation. Its ``publish`` ignores a cancellation while it waits for a
+    full buffer.
+    """
+    task = asyncio.current_task()
+    cancels = task.cancelling() if task else 0
+    try:
+        return await call
+    finally:
+        if task and task.cancelling() > cancels:
+            raise asyncio.CancelledError
+
+
+async def best_effort(call: Awaitable[object]) -> None:
+    """Await a last call to the broker, such as a flush, for at most ``BEST_EFFORT_S``, and ignore its failure.
+
+    The broker may be frozen, and nothing depends on the call.
+    """
+    with contextlib.suppress(TimeoutError, nats.errors.Error, OSError):
+        async with asyncio.timeout(BEST_EFFORT_S):
+            await cancellable(call)
+
+
+class Inbox:
+    """Receives the reply to the newest request of one caller."""
+
+    def __init__(self, prefix: str) -> None:
+        self._prefix = prefix
+        self._request = 0
+        self._messages: deque[Msg] = deque()
+        self._arrived = asyncio.Event()
+
+    def new_request(self) -> str:
+        """Return the reply subject for a new request.
+
+        From now on, replies to earlier requests are ignored. They can still arrive after a timeout or a reconnection.
+        """
+        self._request += 1
+        self._messages.clear()
+        return f"{self._prefix}.{self._request}"
+
+    def add(self, message: Msg) -> None:
+        """Add a message, if it belongs to the newest request."""
+        if message.subject == f"{self._prefix}.{self._request}":
+            self._messages.append(message)
+            self._arrived.set()
+
+    async def next(self, deadline: float) -> Msg | None:
+        """Return the next message, or ``None`` if the connection changed.
+
+        Raises:
+            TimeoutError: no message arrived before ``deadline``, which is a time of ``time.monotonic``.
+        """
+        if not self._messages:
+            async with asyncio.timeout(max(0.0, deadline - time.monotonic())):
+                await self._arrived.wait()
+        self._arrived.clear()
+        return self._messages.popleft() if self._messages else None
+
+    def wake(self) -> None:
+        """Make ``next`` return, because the connection changed."""
+        self._arrived.set()
+
+
+class Inboxes:
+    """Receives the replies of one connection that consist of several messages.
+
+    All requests share one subscription, because creating one for each would take longer than the request.
+    """
+
+    def __init__(self, nc: Client) -> None:
+        self._nc = nc
+        self._prefix = ""
+        self._inboxes: dict[str, Inbox] = {}
+        self._numbers = itertools.count()
+        self._subscribing = asyncio.Lock()
+
+    @contextlib.asynccontextmanager
+    async def open(self) -> AsyncIterator[Inbox]:
+        """Return an inbox that is valid until the end of the block."""
+        if not self._prefix:
+            await self._subscribe()
+        number = str(next(self._numbers))
+        inbox = self._inboxes[number] = Inbox(f"{self._prefix}.{number}")
+        try:
+            yield inbox
+        finally:
+            del self._inboxes[number]
+
+    def wake(self) -> None:
+        """Wake all inboxes, because the connection was lost, restored or closed."""
+        for inbox in self._inboxes.values():
+            inbox.wake()
+
+    async def _subscribe(self) -> None:
+        async with self._subscribing:
+            if not self._prefix:
+                prefix = self._nc.new_inbox()
+                # Without limits, because callers buffer no more than they requested.
+                await self._nc.subscribe(f"{prefix}.*.*", cb=self._receive, pending_msgs_limit=0, pending_bytes_limit=0)
+                self._prefix = prefix
+
+    async def _receive(self, message: Msg) -> None:
+        if (inbox := self._inboxes.get(message.subject.rsplit(".", 2)[1])) is not None:
+            inbox.add(message)
