@@ -9,26 +9,29 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, S
 from dataclasses import dataclass
 from typing import TypeVar
 
+from nats.js.api import AckPolicy, ConsumerConfig
+
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
-from fedbus.bus.broker.direct_get import is_broker_reply, stream_state
+from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.pipelining import Pipeline
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.stream_setup import prepare_streams
 from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import CaughtUp, Published, without_conflicts
-from fedbus.bus.objects.gc import collect
+from fedbus.bus.objects.gc import GarbageCollector
+from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.envelope import Event, Stored, new_event
 from fedbus.bus.schemas.payload import Live, Payload
-from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, filter_of, live_subject
+from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, filter_of, live_subject, valid_token
 from fedbus.bus.schemas.values import Ref
 from fedbus.bus.stream.dead_letter_index import dead_letters, list_dead_letters
 from fedbus.bus.stream.dead_letters import DeadLetter, send_to_dlq
 from fedbus.bus.stream.event_reader import EventReader
 from fedbus.bus.stream.live_reader import LiveReader
-from fedbus.bus.stream.publisher import Publisher, find_event, parsed
-from fedbus.bus.workers.consumer import Measured, PullConsumer, measure, measure_all, pull_consumer
+from fedbus.bus.stream.publisher import Publisher, event_in, find_event
+from fedbus.bus.workers.consumer import Measured, PullConsumer, measure, measure_all
 from fedbus.bus.workers.retries import Retry, retry, settle
 
 __all__ = ["Bus", "BusStatistics", "CaughtUp", "Published"]
@@ -182,11 +185,7 @@ class Bus:
         It is also ``None`` if the newest matching message is not a valid event. The request goes to the stream's
         leader, because a replica may be behind.
         """
-        last = await self.connection.last_message(EVENT_STREAM, filter)
-        if last is None or last.subject is None or last.seq is None or last.time is None or is_broker_reply(last):
-            return None
-        event = parsed(last.data or b"", last.subject)
-        return None if event is None else Stored(last.seq, last.time, event)
+        return event_in(await self.connection.last_message(EVENT_STREAM, filter))
 
     async def send_to_dlq(self, stored: Stored, reason: str, *, by: str) -> bool:
         """Send an event to the dead-letter queue because the consumer ``by`` cannot handle it.
@@ -226,7 +225,7 @@ class Bus:
         """Remove an event from the list of dead letters without handling it, and record the reason. Safe to repeat."""
         await settle(self.connection, dead_letter, reason)
 
-    def delete_expired_objects(self, older_than_s: float, *, dry_run: bool = False) -> AsyncGenerator[Ref, None]:
+    async def delete_expired_objects(self, older_than_s: float, *, dry_run: bool = False) -> AsyncGenerator[Ref, None]:
         """Delete expired objects, and yield their references.
 
         An object expires if no event refers to it, directly or through a JSON document, and it was last put at least
@@ -237,7 +236,10 @@ class Bus:
             ObjectCorruptError, ObjectTimeoutError: a JSON document that events refer to cannot be read, so its own
                 references are unknown. Nothing more is deleted.
         """
-        return collect(self.connection, self.objects, older_than_s, dry_run=dry_run)
+        collector = GarbageCollector(self.connection, self.objects)
+        for entry in await collector.expired(older_than_s):
+            if dry_run or await collector.delete(entry):
+                yield ref_of(entry.meta)
 
     @property
     def unreadable(self) -> tuple[int, ...]:
@@ -258,8 +260,7 @@ class Bus:
 
     async def last_sequence(self) -> int:
         """Return the sequence of the newest event of all runs, or 0 if there are no events."""
-        info = await self.connection.persist(lambda: self.connection.js.stream_info(EVENT_STREAM))
-        return info.state.last_seq
+        return (await self.connection.stream_info(EVENT_STREAM)).state.last_seq
 
     @contextlib.asynccontextmanager
     async def follow(
@@ -306,15 +307,15 @@ class Bus:
             max_ack_pending: how many events all workers together may hold without acknowledgement.
             backoff: seconds before the next delivery after each negative acknowledgement. The last one repeats.
         """
-        async with pull_consumer(
-            self.connection,
-            durable,
-            (filter,) if isinstance(filter, str) else tuple(filter),
-            ack_wait_s=ack_wait_s,
+        config = ConsumerConfig(
+            durable_name=valid_token(durable),
+            ack_policy=AckPolicy.EXPLICIT,
+            ack_wait=ack_wait_s,
             max_deliver=max_deliver,
             max_ack_pending=max_ack_pending,
-            backoff=backoff,
-        ) as consumer:
+            filter_subjects=[filter] if isinstance(filter, str) else list(filter),
+        )
+        async with PullConsumer(self.connection, config, backoff).open() as consumer:
             self.consumers.add(consumer)
             try:
                 yield consumer

@@ -22,28 +22,30 @@ from fedbus.bus.process.tasks import GONE_S, set_by_signals, until
 log = logging.getLogger(__name__)
 
 
-async def run_client(
-    gateway: Address, name: str, *, cache: Path, threads: int = 1, engine: str | None = None, synthetic: bool = False
-) -> None:
+async def _run(arguments: argparse.Namespace) -> None:
     """Run one client until a signal arrives.
 
     Raises:
         FedbusError: the gateway refuses the client, or the engine cannot be used.
     """
-    stop = asyncio.Event()
-    objects = ClientObjects(gateway, cache)
+    stop, gateway = asyncio.Event(), Address(arguments.gateway, arguments.token, arguments.ca)
+
+    async def work(trainer: Trainer) -> None:
+        speed = None if arguments.synthetic else await asyncio.to_thread(gflops, arguments.threads)
+        await Client(gateway, arguments.name, trainer, speed=speed).run()
+
+    objects = ClientObjects(gateway, arguments.cache)
     try:
-        trainer = SyntheticTrainer(objects) if synthetic else EngineTrainer(objects, engine=engine, threads=threads)
+        trainer = (
+            SyntheticTrainer(objects)
+            if arguments.synthetic
+            else EngineTrainer(objects, engine=arguments.engine, threads=arguments.threads)
+        )
         log.info("engine: %s", trainer.engine)
         with set_by_signals(stop, gone_s=GONE_S):
-            await until(stop, _work(gateway, name, trainer, None if synthetic else threads))
+            await until(stop, work(trainer))
     finally:
         await objects.close()
-
-
-async def _work(gateway: Address, name: str, trainer: Trainer, threads: int | None) -> None:
-    speed = None if threads is None else await asyncio.to_thread(gflops, threads)
-    await Client(gateway, name, trainer, speed=speed).run()
 
 
 def main() -> None:
@@ -65,16 +67,7 @@ def main() -> None:
     try:
         warn_of_misspelled(log.warning)
         check_crash_points()
-        asyncio.run(
-            run_client(
-                Address(arguments.gateway, arguments.token, arguments.ca),
-                arguments.name,
-                cache=arguments.cache,
-                threads=arguments.threads,
-                engine=arguments.engine,
-                synthetic=arguments.synthetic,
-            )
-        )
+        asyncio.run(_run(arguments))
     except FedbusError as error:
         log.error("%s [%s] %s", error.message, error.code, error.hint)
         sys.exit(1)

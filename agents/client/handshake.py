@@ -81,7 +81,10 @@ async def send_hello(socket: ClientConnection, hello: Hello, url: str) -> Welcom
     """
     await socket.send(hello.model_dump_json())
     async with asyncio.timeout(ANSWER_S):
-        answer = parse_server_message(text_of(await socket.recv()))
+        frame = await socket.recv()
+    if isinstance(frame, bytes):
+        raise ProtocolError("bad_message", "the gateway answered with a binary frame")
+    answer = parse_server_message(frame)
     if isinstance(answer, ErrorMessage):
         if answer.code in _FATAL_CODES:
             raise GatewayRefusedError(
@@ -113,23 +116,6 @@ async def check_reachable(gateway: Address) -> None:
     url = gateway.socket_url
     async with asyncio.timeout(PROBE_S), open_socket(url, gateway.tls()) as socket:
         name = f"probe-{os.uname().nodename.split('.')[0][:20]}-{os.getpid()}"
-        hello = Hello(
-            protocol=PROTOCOL_VERSION,
-            token=gateway.token,
-            client=name,
-            engine=PROBE_ENGINE,
-            resume=(),
-        )
+        hello = Hello(protocol=PROTOCOL_VERSION, token=gateway.token, client=name, engine=PROBE_ENGINE)
         await send_hello(socket, hello, url)
         await socket.send(Leave().model_dump_json())
-
-
-def text_of(frame: str | bytes) -> str:
-    """Return a frame as text.
-
-    Raises:
-        ProtocolError: it is binary.
-    """
-    if isinstance(frame, bytes):
-        raise ProtocolError("bad_message", "the gateway answered with a binary frame")
-    return frame

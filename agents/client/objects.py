@@ -34,7 +34,6 @@ RECENT_S = 600.0
 """Seconds for which an object is kept after its last use, because another client may be about to open the file."""
 EVICT_EVERY_BYTES = 64 << 20
 """Downloaded bytes between two checks of the folder's size, because listing thousands of files takes milliseconds."""
-_BLOCK_BYTES = 1 << 20
 _OBJECT = re.compile(r"sha256-[0-9a-f]{64}(\.[0-9a-f]{8}\.part)?")
 """Names of cached objects, and of partial downloads that a killed client left. Other files are not deleted."""
 
@@ -179,8 +178,5 @@ def _size(path: Path) -> int:
 
 
 def _digest(path: Path) -> str:
-    digest = hashlib.sha256()
     with path.open("rb") as file:
-        while block := file.read(_BLOCK_BYTES):
-            digest.update(block)
-    return digest.hexdigest()
+        return hashlib.file_digest(file, "sha256").hexdigest()

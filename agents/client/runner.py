@@ -8,13 +8,13 @@ import logging
 import random
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
 import websockets
 from websockets.asyncio.client import ClientConnection
 
 from fedbus.agents.client.address import TRYING_AGAIN, Address, why_unreachable
-from fedbus.agents.client.handshake import ANSWER_S, CLOSE_S, open_socket, send_hello
+from fedbus.agents.client.handshake import CLOSE_S, open_socket, send_hello
 from fedbus.agents.client.trainer import Finished, TaskGivenUpError, Trainer
 from fedbus.agents.client.uploader import Uploader
 from fedbus.agents.core.client_protocol.messages import (
@@ -125,7 +125,7 @@ class Client:
         self._progress_at = 0.0
         self._latest: tuple[Work, TaskProgress, float] | None = None
         """The task in training, its latest progress and when that was made."""
-        self._uploader = Uploader(ANSWER_S)
+        self._uploader = Uploader()
         self._chunk_bytes = MAX_CHUNK_BYTES
         self._to_upload = asyncio.Event()
         self._uploading_at: asyncio.TimerHandle | None = None
@@ -347,16 +347,7 @@ class Client:
                     self._report(work, latest)
 
     def _report(self, work: Work, now: TaskProgress) -> None:
-        self._outbox.put_nowait(
-            ProgressMessage(
-                lease=work.assignment.lease,
-                phase=now.phase,
-                images_seen=now.images_seen,
-                mismatched_images=now.mismatched_images,
-                trained_images=now.trained_images,
-                loss=now.loss,
-            )
-        )
+        self._outbox.put_nowait(ProgressMessage(lease=work.assignment.lease, **asdict(now)))
 
     async def _upload_all(self, socket: ClientConnection, group: asyncio.TaskGroup) -> None:
         """Upload finished updates: small ones in parallel, and large ones one after the other."""

@@ -97,7 +97,25 @@ class Trainer(Protocol):
         """
 
 
-class EngineTrainer:
+class _Downloading:
+    """The part of both trainers that gets objects from the gateway."""
+
+    def __init__(self, objects: ClientObjects) -> None:
+        self._objects = objects
+        self._specs: dict[str, TaskSpec] = {}
+
+    def keep(self, data: bytes) -> None:
+        """Add the object to the cache."""
+        self._objects.keep(data)
+
+    async def _spec(self, task: TaskAssigned) -> TaskSpec:
+        key = task.spec.sha256
+        if key not in self._specs:
+            self._specs[key] = parse_object(TaskSpec, await self._objects.get(task.spec))
+        return self._specs[key]
+
+
+class EngineTrainer(_Downloading):
     """Train with an engine, which is a program that computes training steps.
 
     The argument ``engine`` is its name. By default, the best available engine is used. An engine stays open for further
@@ -109,12 +127,11 @@ class EngineTrainer:
     """
 
     def __init__(self, objects: ClientObjects, *, engine: str | None = None, threads: int = 1) -> None:
-        self._objects = objects
+        super().__init__(objects)
         self._wanted = engine
         self._threads = threads
         # Fail before anything is downloaded. The artifacts may still require another engine.
         self._choice = choose(engine)
-        self._specs: dict[str, TaskSpec] = {}
         self._opened: tuple[str, ArtifactManifest, RememberedFeatures] | None = None
         # The engine trains one task at a time. The thread of a revoked task may still use it.
         self._engine_lock = threading.Lock()
@@ -125,10 +142,6 @@ class EngineTrainer:
     def engine(self) -> str:
         """Name of the open engine, or of the one that will probably be opened."""
         return self._choice.maker.label
-
-    def keep(self, data: bytes) -> None:
-        """Add the object to the cache."""
-        self._objects.keep(data)
 
     async def prepare(self, task: TaskAssigned) -> None:
         """Download the settings of the task's round, the base model, the user's examples and their state."""
@@ -171,12 +184,6 @@ class EngineTrainer:
             return work()
         return await asyncio.to_thread(work)
 
-    async def _spec(self, task: TaskAssigned) -> TaskSpec:
-        key = task.spec.sha256
-        if key not in self._specs:
-            self._specs[key] = parse_object(TaskSpec, await self._objects.get(task.spec))
-        return self._specs[key]
-
     async def _vectors(self, task: TaskAssigned, spec: TaskSpec, manifest: ArtifactManifest) -> UserVectors:
         """Download the user's state and the server's control variate, as far as there are any."""
         count = manifest.trainable_count
@@ -209,7 +216,7 @@ def parse_object(schema: type[Model], data: bytes) -> Model:
         raise MalformedObjectError(f"the object is not a {schema.__name__}: {describe_error(error)}") from None
 
 
-class SyntheticTrainer:
+class SyntheticTrainer(_Downloading):
     """Trainer for benchmarks of fedbus itself. It does not train, and returns an update of zeros.
 
     The signs of the first zeros encode the task's seed. Otherwise all updates would have the same bytes, and the object
@@ -218,23 +225,13 @@ class SyntheticTrainer:
 
     engine = "synthetic native"
 
-    def __init__(self, objects: ClientObjects) -> None:
-        self._objects = objects
-        self._specs: dict[str, TaskSpec] = {}
-
-    def keep(self, data: bytes) -> None:
-        """Add the object to the cache."""
-        self._objects.keep(data)
-
     async def prepare(self, task: TaskAssigned) -> None:
         """Download the settings of the task's round, from which the size of the update follows."""
-        if task.spec.sha256 not in self._specs:
-            self._specs[task.spec.sha256] = parse_object(TaskSpec, await self._objects.get(task.spec))
+        await self._spec(task)
 
     async def run(self, task: TaskAssigned, progress: Progress) -> Finished:
         """Return an update of zeros, with metrics as if every prediction were right."""
-        await self.prepare(task)
-        spec = self._specs[task.spec.sha256]
+        spec = await self._spec(task)
         zeros = np.zeros(spec.base_model.size // 4, "<u4")
         seed = np.arange(min(32, len(zeros)), dtype=np.uint32)
         zeros[: len(seed)] = (np.uint32(task.seed) >> seed) << np.uint32(31)

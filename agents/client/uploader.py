@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from websockets.asyncio.client import ClientConnection
 
+from fedbus.agents.client.handshake import ANSWER_S
 from fedbus.agents.client.trainer import Finished
 from fedbus.agents.core.client_protocol.messages import (
     ProgressMessage,
@@ -31,14 +32,9 @@ REPORT_EVERY_S = 1.0
 
 
 class Uploader:
-    """Uploads of one client. Each has a number, unique across connections, which the gateway's answers repeat.
+    """Uploads of one client. Each has a number, unique across connections, which the gateway's answers repeat."""
 
-    Args:
-        answer_s: seconds to wait for each answer of the gateway.
-    """
-
-    def __init__(self, answer_s: float) -> None:
-        self._answer_s = answer_s
+    def __init__(self) -> None:
         self._number = 0
         self._answers: dict[int, asyncio.Queue[ServerMessage]] = {}
 
@@ -82,12 +78,12 @@ class Uploader:
             whole = WholeUpdate(lease=lease, upload=number, sha256=digest, metrics=finished.metrics)
             await socket.send(encode_whole(whole, finished.data))
             crash_point("client.update_sent")
-            verdict = await self._next(answers)
-            self._answers.pop(number, None)
-            return verdict if isinstance(verdict, UploadAccepted | UploadRejected) else None
-        await socket.send(UploadBegin(lease=lease, upload=number, size=size, sha256=digest).model_dump_json())
-        answer = await self._next(answers)
-        crash_point("client.upload_begun")
+            answer = await _next(answers)
+        else:
+            await socket.send(UploadBegin(lease=lease, upload=number, size=size, sha256=digest).model_dump_json())
+            answer = await _next(answers)
+            crash_point("client.upload_begun")
+        # Only an update in chunks gets offsets as answers.
         sent = acknowledged = answer.offset if isinstance(answer, UploadOffset) else size
         committed, reported_at = False, time.monotonic()
         while isinstance(answer, UploadOffset) and not is_revoked():
@@ -104,13 +100,14 @@ class Uploader:
                 commit = UploadCommit(lease=lease, upload=number, metrics=finished.metrics)
                 await socket.send(commit.model_dump_json())
                 crash_point("client.committed")
-            answer = await self._next(answers)
+            answer = await _next(answers)
         self._answers.pop(number, None)
         return answer if isinstance(answer, UploadAccepted | UploadRejected) else None
 
-    async def _next(self, answers: asyncio.Queue[ServerMessage]) -> ServerMessage:
-        async with asyncio.timeout(self._answer_s):
-            return await answers.get()
+
+async def _next(answers: asyncio.Queue[ServerMessage]) -> ServerMessage:
+    async with asyncio.timeout(ANSWER_S):
+        return await answers.get()
 
 
 def _progress(lease: str, finished: Finished) -> ProgressMessage:

@@ -14,12 +14,11 @@ from typing import Any, Protocol, TypeVar
 
 import nats.errors
 import nats.js.errors
-from nats.aio.client import Client
 from nats.js import JetStreamContext
 from nats.js.api import RawStreamMsg, StreamInfo
 
 from fedbus.bus.broker.connect import UPGRADE, BrokerLocator, Connector, check_server_version, is_same_stream
-from fedbus.bus.broker.error_codes import OUTAGES, is_outage, reason, refusal
+from fedbus.bus.broker.error_codes import OUTAGES, WRONG_LAST_SEQUENCE, is_outage, reason, refusal
 from fedbus.bus.broker.nats_client import Attempt, Inboxes, NatsClient, best_effort, cancellable, current_attempt
 from fedbus.bus.broker.permissions import is_own_inbox, outdated, should_allow
 from fedbus.bus.broker.settings import BusSettings
@@ -33,6 +32,14 @@ _FIRST_RETRY_S, _LAST_RETRY_S = 0.05, 1.0
 """Shortest and longest pause before a request is repeated, in seconds. It doubles after each attempt."""
 _DENIED = re.compile(r'permissions violation for (publish|subscription) to "([^"]+)"', re.IGNORECASE)
 log = logging.getLogger(__name__)
+
+
+def if_last(sequence: int) -> dict[str, str]:
+    """Return the header with which the broker stores a message only if its subject's last one has this sequence.
+
+    With 0, the subject must be unused. The dict is always new, because nats-py modifies it.
+    """
+    return {"Nats-Expected-Last-Subject-Sequence": str(sequence)}
 
 
 class Wakeable(Protocol):
@@ -60,8 +67,7 @@ class BrokerConnection:
 
     def __init__(self, load_settings: Callable[[], BusSettings]) -> None:
         self._locator = BrokerLocator(load_settings)
-        client = NatsClient()
-        self.nc: Client = client
+        self.nc = NatsClient()
         self.js: JetStreamContext = self.nc.jetstream()
         self.inboxes = Inboxes(self.nc)
         self.losses = 0
@@ -78,7 +84,7 @@ class BrokerConnection:
         self._stream_created: datetime | None = None
         self._resuming: asyncio.Task[None] | None = None
         self._listeners: set[Wakeable] = {self.inboxes}
-        self._connector = Connector(client, self._locator.settings)
+        self._connector = Connector(self.nc, self._locator.settings)
 
     @property
     def server_version(self) -> str:
@@ -138,10 +144,7 @@ class BrokerConnection:
 
     async def remember_stream(self) -> None:
         """Remember the identity of the event stream. After a reconnect, the broker must have the same stream."""
-        self._stream_created = (await self.persist(self._stream)).created
-
-    async def _stream(self) -> StreamInfo:
-        return await self.js.stream_info(EVENT_STREAM)
+        self._stream_created = (await self.stream_info(EVENT_STREAM)).created
 
     async def persist(self, attempt: Callable[[], Awaitable[T]], *, resuming: bool = False) -> T:
         """Repeat ``attempt`` until the broker replies, and return its result.
@@ -177,8 +180,7 @@ class BrokerConnection:
                 self.outage = error
                 # A denied request gets no reply. The broker reports the denial separately, to ``_on_error``.
                 if current.denied is not None:
-                    hint = "log in to the broker as a role with this permission"
-                    raise self.denial(current.denied, hint=hint) from None
+                    raise self.denial(current.denied) from None
                 if delay >= _LAST_RETRY_S and not warned:
                     warned = True
                     log.warning("the broker does not reply (%s); retrying", reason(error))
@@ -193,10 +195,11 @@ class BrokerConnection:
             await asyncio.sleep(delay)
             delay = min(_LAST_RETRY_S, 2 * delay)
 
-    def denial(self, subject: str, *, hint: str) -> PermissionDeniedError | BrokerOutdatedError:
+    def denial(self, subject: str) -> PermissionDeniedError | BrokerOutdatedError:
         """Return the error for a subject that the broker does not allow this login to publish on."""
         if should_allow(self.user, subject):
             return outdated(self.settings.place)
+        hint = "log in to the broker as a role with this permission"
         return PermissionDeniedError(f"this login may not publish on {subject}", hint=hint)
 
     async def _switch_if_silent(self) -> None:
@@ -229,10 +232,53 @@ class BrokerConnection:
         Ignore the content of such a message (see ``direct_get.is_broker_reply``). A conditional write on this subject
         still has to state its sequence.
         """
+        return await self._found(lambda: self.js.get_last_msg(stream, subject))
+
+    async def message_at(self, stream: str, sequence: int) -> RawStreamMsg | None:
+        """Return the message with this sequence from the stream's leader, or ``None``."""
+        return await self._found(lambda: self.js.get_msg(stream, sequence))
+
+    async def next_message(self, stream: str, subject: str, start: int) -> RawStreamMsg | None:
+        """Return the first message on ``subject`` from sequence ``start`` on from the stream's leader, or ``None``."""
+        return await self._found(lambda: self.js.get_msg(stream, start, subject, next=True))
+
+    async def _found(self, request: Callable[[], Awaitable[RawStreamMsg]]) -> RawStreamMsg | None:
         try:
-            return await self.persist(lambda: self.js.get_last_msg(stream, subject))
+            return await self.persist(request)
         except nats.js.errors.NotFoundError:
             return None
+
+    async def stream_info(self, stream: str, *, resuming: bool = False) -> StreamInfo:
+        """Return the configuration and state of a stream. ``persist`` explains ``resuming``."""
+        return await self.persist(lambda: self.js.stream_info(stream), resuming=resuming)
+
+    async def publish_if_last(
+        self,
+        subject: str,
+        body: bytes,
+        replaces: int,
+        *,
+        headers: dict[str, str] | None = None,
+        stream: str | None = None,
+    ) -> int | None:
+        """Store a message, on condition that ``replaces`` is the sequence of the last one on its subject.
+
+        Args:
+            replaces: 0 if the subject must be unused.
+            stream: the stream that the broker has to store it in, if that is to be checked.
+
+        Returns:
+            The new sequence, or ``None`` if the condition does not hold. Nothing was written then.
+        """
+        try:
+            ack = await self.persist(
+                lambda: self.js.publish(subject, body, stream=stream, headers=if_last(replaces) | (headers or {}))
+            )
+        except nats.js.errors.APIError as error:
+            if error.err_code != WRONG_LAST_SEQUENCE:
+                raise
+            return None
+        return ack.seq
 
     @contextlib.contextmanager
     def notifying(self, listener: Wakeable) -> Any:
@@ -279,7 +325,7 @@ class BrokerConnection:
 
     async def _resume(self) -> None:
         """Let all requests continue, unless the broker lacks the events that were read before."""
-        get_info = partial(self.persist, self._stream, resuming=True)
+        get_info = partial(self.stream_info, EVENT_STREAM, resuming=True)
         if self._stream_created is None or await is_same_stream(get_info, self._stream_created, self.newest):
             log.warning("reconnected to the broker")
             self._locator.reconnected()

@@ -15,7 +15,7 @@ from typing import Any
 import nats.errors
 from nats.aio.msg import Msg
 from nats.js.api import RawStreamMsg
-from nats.js.errors import APIError, NotFoundError
+from nats.js.errors import APIError
 
 from fedbus.bus.broker.connection import BrokerConnection
 
@@ -24,6 +24,8 @@ REPLY_HEADER = "Nats-Stream"
 
 A client can name any subject for the reply to its request, even one on which it may not publish. If a stream stores
 that subject, it then contains the reply. Readers recognise such a message by this header, and ignore it."""
+STALL_S = 10.0
+"""Seconds without a message after which reading fails, while the broker can be reached."""
 _RETRY_S = 0.1
 """Seconds before repeating a request that the broker could not answer yet."""
 MAX_SUBJECTS = 1_000
@@ -43,10 +45,8 @@ async def is_broker_reply_at(connection: BrokerConnection, stream: str, sequence
 
     The stream's leader is asked.
     """
-    try:
-        return is_broker_reply(await connection.persist(lambda: connection.js.get_msg(stream, sequence)))
-    except NotFoundError:
-        return True
+    message = await connection.message_at(stream, sequence)
+    return message is None or is_broker_reply(message)
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,13 @@ class DirectMessage:
 
 
 async def read_stored(
-    connection: BrokerConnection, stream: str, subject: str, *, start: int, batch: int, stall_s: float
+    connection: BrokerConnection,
+    stream: str,
+    subject: str,
+    *,
+    start: int = 1,
+    batch: int = 256,
+    stall_s: float = STALL_S,
 ) -> AsyncGenerator[DirectMessage, None]:
     """Yield the messages on ``subject`` from sequence ``start`` on, in order.
 
@@ -161,13 +167,7 @@ async def read_at_leader(
 
 async def _next_at_leader(connection: BrokerConnection, stream: str, subject: str, start: int) -> DirectMessage | None:
     """Return the first message on ``subject`` from sequence ``start`` on, from the stream's leader."""
-
-    async def attempt() -> RawStreamMsg:
-        return await connection.js.get_msg(stream, start, subject, next=True)
-
-    try:
-        message = await connection.persist(attempt)
-    except NotFoundError:
+    if (message := await connection.next_message(stream, subject, start)) is None:
         return None
     assert message.seq is not None
     assert message.subject is not None

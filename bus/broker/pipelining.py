@@ -35,7 +35,7 @@ class PublishAck:
 class Message:
     """A message to publish.
 
-    ``headers`` may contain conditions for storing it, such as ``Nats-Expected-Last-Subject-Sequence``.
+    ``headers`` may contain conditions for storing it, such as ``connection.if_last``.
     """
 
     subject: str
@@ -123,8 +123,7 @@ class Pipeline:
         """Fail the futures of messages on this subject, which is in lower case."""
         for subject, future in self._waiting.values():
             if not future.done() and subject.lower() == denied:
-                hint = "log in to the broker as a role with this permission"
-                future.set_exception(self._connection.denial(subject, hint=hint))
+                future.set_exception(self._connection.denial(subject))
         self._drop_completed()
 
     def _fail_all(self, error: Exception) -> None:

@@ -293,8 +293,8 @@ async def _wait_until_ready(process: asyncio.subprocess.Process, store: Path) ->
         async with asyncio.timeout(READY_S):
             while process.returncode is None:
                 with contextlib.suppress(FileNotFoundError, json.JSONDecodeError, OSError):
-                    port = int(json.loads(ports.read_text())["nats"][0].rsplit(":", 1)[1])
-                    _, writer = await asyncio.open_connection(*_address(ports))
+                    host, port = _address(ports)
+                    _, writer = await asyncio.open_connection(host, port)
                     writer.close()
                     return port
                 await asyncio.sleep(_POLL_S)

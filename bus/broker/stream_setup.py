@@ -61,8 +61,7 @@ async def update_streams(settings: BusSettings, *, wait_s: float) -> int:
     """
     async with open_connection(lambda: settings, name="streams", wait_s=wait_s, on_waiting=None) as link:
         await _prepare_once(link, create=True, limited=True)
-        events = await link.persist(partial(link.js.stream_info, EVENT_STREAM))
-        return events.config.num_replicas or 1
+        return (await link.stream_info(EVENT_STREAM)).config.num_replicas or 1
 
 
 async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) -> None:

@@ -21,8 +21,6 @@ from fedbus.bus.schemas.tokens import TokenRecord
 
 POLL_S = 1.0
 """Seconds between checks for changed tokens, so that a revoked token stops working soon."""
-_BATCH, _STALL_S = 256, 10.0
-"""Records that are requested at a time, and seconds without a record after which reading fails."""
 
 
 class TokenUnknownError(FedbusError):
@@ -68,8 +66,7 @@ class TokenStore:
             TimeoutError: the broker can be reached, but records stopped arriving.
         """
         records: dict[str, TokenRecord] = {}
-        stored = read_stored(self._connection, TOKEN_STREAM, ALL_TOKENS, start=1, batch=_BATCH, stall_s=_STALL_S)
-        async with contextlib.aclosing(stored) as messages:
+        async with contextlib.aclosing(read_stored(self._connection, TOKEN_STREAM, ALL_TOKENS)) as messages:
             async for message in messages:
                 with contextlib.suppress(ValidationError):
                     record = TokenRecord.model_validate_json(message.data)
@@ -98,7 +95,7 @@ class TokenStore:
         """Yield all records now and after each change, without end. Check for changes every ``every_s`` seconds."""
         last = -1
         while True:
-            info = await self._connection.persist(lambda: self._connection.js.stream_info(TOKEN_STREAM))
+            info = await self._connection.stream_info(TOKEN_STREAM)
             if info.state.last_seq != last:
                 try:
                     records = await self.all()

@@ -18,11 +18,10 @@ from datetime import UTC, datetime
 from typing import Annotated, Any, NamedTuple
 
 import nats.errors
-from nats.js.api import PubAck
 from nats.js.errors import APIError
 from pydantic import BaseModel, ConfigDict, Field, StringConstraints, ValidationError
 
-from fedbus.bus.broker.connection import BrokerConnection
+from fedbus.bus.broker.connection import BrokerConnection, if_last
 from fedbus.bus.broker.direct_get import DirectMessage, read_at_leader, read_last, read_stored, stream_state
 from fedbus.bus.broker.error_codes import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Message, Pipeline, PublishAck
@@ -199,8 +198,11 @@ class Bucket:
         Returns:
             False if another upload of the object was faster.
         """
-        if await self._replace(ref.name, _meta(ref, nuid, first=first, chunks=chunks), replaces) is not None:
-            return True
+        written = await self._replace(ref.name, _meta(ref, nuid, first=first, chunks=chunks), replaces)
+        return written is not None or await self._is_current(ref, nuid)
+
+    async def _is_current(self, ref: Ref, nuid: str) -> bool:
+        """Return whether an upload is the object. Its metadata may have been stored although the reply was lost."""
         existing, _ = await self.find(ref.name)
         return existing is not None and existing.meta.nuid == nuid
 
@@ -217,19 +219,16 @@ class Bucket:
             nats.errors.Error, TimeoutError: the chunk or the metadata may be missing.
         """
         await self.connection.connected()
-        body = json.dumps(_meta(ref, nuid, first=0, chunks=1)).encode()
-        condition = {"Nats-Expected-Last-Subject-Sequence": str(replaces)}
-        # The broker stores them in this order.
-        acks = [await self._pipeline.send(f"{_CHUNKS}{nuid}", data)]
-        acks.append(await self._pipeline.send(meta_subject(ref.name), body, condition))
+        chunk, meta = _short_object(ref, nuid, data, replaces)
+        acks = [await self._pipeline.send(chunk.subject, chunk.body)]
+        acks.append(await self._pipeline.send(meta.subject, meta.body, meta.headers))
         try:
             await _acknowledged(acks[0])
             await _acknowledged(acks[1])
         except APIError as error:
             if error.err_code != WRONG_LAST_SEQUENCE:
                 raise
-            existing, _ = await self.find(ref.name)
-            return existing is not None and existing.meta.nuid == nuid
+            return await self._is_current(ref, nuid)
         finally:
             self._pipeline.forget(acks)
         return True
@@ -242,12 +241,7 @@ class Bucket:
             because the acknowledgement is missing.
         """
         await self.connection.connected()
-        messages = []
-        for ref, nuid, data in objects:
-            messages.append(Message(f"{_CHUNKS}{nuid}", data))
-            body = json.dumps(_meta(ref, nuid, first=0, chunks=1)).encode()
-            messages.append(Message(meta_subject(ref.name), body, {"Nats-Expected-Last-Subject-Sequence": "0"}))
-        ack = await self._pipeline.send_batch(messages)
+        ack = await self._pipeline.send_batch([message for new in objects for message in _short_object(*new, 0)])
         try:
             await _acknowledged(ack)
         except (nats.errors.Error, TimeoutError):
@@ -308,7 +302,7 @@ class Bucket:
             self._named_up_to = other.sequence
         uploads = {nuid for nuid in uploads if self._names[nuid] <= {entry.meta.name}}
         _, last = await self.find(entry.meta.name)
-        if entry.sequence != last and await self._has_newer_entry(subject, after=entry.sequence):
+        if entry.sequence != last and any(other.sequence > entry.sequence for other in await self._entries(subject)):
             return False
         deleted = entry.meta.model_dump(include={"name", "nuid"}) | {"bucket": BUCKET, "deleted": True}
         marker = await self._replace(entry.meta.name, deleted, last)
@@ -319,9 +313,6 @@ class Bucket:
         # Purge only up to the marker, to keep an object of this name that was put meanwhile.
         await self._purge(subject, through=marker)
         return True
-
-    async def _has_newer_entry(self, subject: str, *, after: int) -> bool:
-        return any(entry.sequence > after for entry in await self._entries(subject))
 
     async def delete_upload(self, nuid: str, reason: str, *, name: str = "") -> None:
         """Delete the chunks of an upload. First record the reason in a stream from which nothing can be deleted.
@@ -335,23 +326,8 @@ class Bucket:
         await self._purge(f"{_CHUNKS}{nuid}")
 
     async def _replace(self, name: str, meta: dict[str, Any], replaces: int) -> int | None:
-        """Write the metadata of an object, if ``replaces`` is the sequence of the last one; 0 if there must be none.
-
-        Returns:
-            The new sequence, or ``None`` if the condition does not hold.
-        """
-        body = json.dumps(meta).encode()
-
-        async def attempt() -> PubAck:
-            headers = {"Nats-Expected-Last-Subject-Sequence": str(replaces)}
-            return await self.connection.js.publish(meta_subject(name), body, headers=headers)
-
-        try:
-            return (await self.connection.persist(attempt)).seq
-        except APIError as error:
-            if error.err_code != WRONG_LAST_SEQUENCE:
-                raise
-            return None
+        """Write the metadata of an object, as ``BrokerConnection.publish_if_last`` does."""
+        return await self.connection.publish_if_last(meta_subject(name), json.dumps(meta).encode(), replaces)
 
     def chunks(
         self, meta: Meta, sequence: int, batch: int, *, at_leader: bool = False
@@ -398,6 +374,12 @@ def _meta(ref: Ref, nuid: str, *, first: int, chunks: int) -> dict[str, Any]:
         "headers": {MEDIA_TYPE: [ref.media_type], FIRST_SEQUENCE: [str(first)]},
         "options": {"max_chunk_size": CHUNK},
     }
+
+
+def _short_object(ref: Ref, nuid: str, data: bytes, replaces: int) -> tuple[Message, Message]:
+    """Return the chunk and the metadata of an object of one chunk. The broker has to store them in this order."""
+    body = json.dumps(_meta(ref, nuid, first=0, chunks=1)).encode()
+    return Message(f"{_CHUNKS}{nuid}", data), Message(meta_subject(ref.name), body, if_last(replaces))
 
 
 def meta_subject(name: str) -> str:

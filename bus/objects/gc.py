@@ -17,7 +17,7 @@ import contextlib
 import json
 import logging
 import re
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import Iterable
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import read_stored
@@ -28,7 +28,6 @@ from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.envelope import parse_event
 from fedbus.bus.schemas.payload import references
 from fedbus.bus.schemas.subjects import EVENT_STREAM
-from fedbus.bus.schemas.values import Ref
 
 _DIGEST = re.compile(rb"[0-9a-f]{64}")
 """A SHA-256 in hex, anywhere in a message."""
@@ -36,10 +35,6 @@ _OWN_NAME = re.compile(r"sha256-[0-9a-f]{64}")
 """Names that fedbus gives to objects. Others belong to other programs and are kept."""
 _REASON = "no event refers to it"
 """Reason that is recorded with each deletion."""
-_BATCH = 256
-"""Events that are requested at a time."""
-_STALL_S = 10.0
-"""Seconds without an event after which reading fails."""
 log = logging.getLogger(__name__)
 
 
@@ -89,9 +84,7 @@ class GarbageCollector:
 
     async def _mark_new_references(self) -> None:
         """Read the events since the last call, and mark the objects that they refer to as needed."""
-        stored = read_stored(
-            self._connection, EVENT_STREAM, ">", start=self._read_up_to + 1, batch=_BATCH, stall_s=_STALL_S
-        )
+        stored = read_stored(self._connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
                 await self._mark(_digests(message.data), set(_documents_of(message.data)))
@@ -126,20 +119,6 @@ class GarbageCollector:
             # Objects that only this document refers to are of no use without it, so they need no protection.
             log.warning("a document that events need is not in the store: %s", digest)
             return []
-
-
-async def collect(
-    connection: BrokerConnection, objects: ObjectStore, older_than_s: float, *, dry_run: bool = False
-) -> AsyncGenerator[Ref, None]:
-    """Delete the expired objects and yield their references; with ``dry_run``, only yield them.
-
-    Raises:
-        ObjectCorruptError, ObjectTimeoutError, TimeoutError: as ``GarbageCollector.expired``.
-    """
-    collector = GarbageCollector(connection, objects)
-    for entry in await collector.expired(older_than_s):
-        if dry_run or await collector.delete(entry):
-            yield ref_of(entry.meta)
 
 
 def _digests(data: bytes) -> list[str]:

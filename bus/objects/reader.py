@@ -97,11 +97,11 @@ class ObjectReader:
     async def _with_fallback(self, ref: Ref | str, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``read``. Call it again while the leader or another upload may have the object."""
         while True:
-            before = len(self._suspect), len(self._refuted)
+            before = self._failed_claims()
             try:
                 return await read()
             except (ObjectCorruptError, ObjectMissingError):
-                if (len(self._suspect), len(self._refuted)) == before or not await self._has_alternative(ref):
+                if not await self._has_alternative(ref, before):
                     raise
 
     async def stream(self, ref: Ref | str, *, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
@@ -119,7 +119,7 @@ class ObjectReader:
         """
         has_yielded = False
         while True:
-            before = len(self._suspect), len(self._refuted)
+            before = self._failed_claims()
             try:
                 async with contextlib.aclosing(self._stream(ref, start, end)) as parts:
                     async for part in parts:
@@ -128,8 +128,7 @@ class ObjectReader:
                 return
             except (ObjectCorruptError, ObjectMissingError):
                 # Bytes that were yielded cannot be taken back.
-                is_unchanged = (len(self._suspect), len(self._refuted)) == before
-                if has_yielded or is_unchanged or not await self._has_alternative(ref):
+                if has_yielded or not await self._has_alternative(ref, before):
                     raise
 
     async def _stream(self, ref: Ref | str, start: int, end: int | None) -> AsyncGenerator[bytes, None]:
@@ -239,13 +238,17 @@ class ObjectReader:
             (self._refuted if meta.claim in self._suspect else self._suspect).add(meta.claim)
             raise
 
-    async def _has_alternative(self, ref: Ref | str) -> bool:
-        """Return whether an object has metadata whose claim was not refuted."""
-        name = f"sha256-{ref}" if isinstance(ref, str) else ref.name
-        return any(meta.claim not in self._refuted for meta in await self.bucket.candidates(name))
+    def _failed_claims(self) -> int:
+        return len(self._suspect) + len(self._refuted)
+
+    async def _has_alternative(self, ref: Ref | str, failed_before: int) -> bool:
+        """Return whether another claim has failed meanwhile, and the object still has one that was not refuted."""
+        return self._failed_claims() != failed_before and any(
+            meta.claim not in self._refuted for meta in await self.bucket.candidates(_name_of(ref))
+        )
 
     async def _resolve(self, ref: Ref | str) -> tuple[Meta, Ref]:
-        name = f"sha256-{ref}" if isinstance(ref, str) else ref.name
+        name = _name_of(ref)
         meta = await self._best_meta(name, ref) if isinstance(ref, str) or ref.bucket == BUCKET else None
         if meta is None:
             raise ObjectMissingError(f"object {name} is not in the store", hint="was it put on this broker?")
@@ -316,6 +319,10 @@ class ObjectReader:
         if first and last - first + 1 == count:
             return skipped, first + skipped, True
         return 0, first or 1, False
+
+
+def _name_of(ref: Ref | str) -> str:
+    return f"sha256-{ref}" if isinstance(ref, str) else ref.name
 
 
 def _corrupt(ref: Ref) -> ObjectCorruptError:

@@ -16,6 +16,7 @@ from nats.js.errors import APIError
 from nats.nuid import NUID
 
 from fedbus.bus.broker.connection import BrokerConnection
+from fedbus.bus.broker.direct_get import STALL_S
 from fedbus.bus.broker.error_codes import is_outage
 from fedbus.bus.broker.pipelining import MAX_BATCH, Pipeline
 from fedbus.bus.broker.topology import BUCKET
@@ -27,8 +28,6 @@ from fedbus.bus.process.batches import in_batches
 from fedbus.bus.schemas.subjects import upload_name
 from fedbus.bus.schemas.values import Ref, RefWithin
 
-STALL_S = 10.0
-"""Seconds to wait for the next chunk while the broker can be reached."""
 MIN_BATCH = 8
 """Smallest number of objects that are written as an atomic batch. Fewer are written faster one by one."""
 SHORT = CHUNK

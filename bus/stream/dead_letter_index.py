@@ -35,8 +35,6 @@ _ALL = ">"
 """The filter for every message in the DLQ."""
 _BATCH = 1_000
 """Messages that are requested at a time."""
-_STALL_S = 10.0
-"""Seconds without a message after which reading fails."""
 _MAX_REQUESTS = 256
 """Requests for single messages that are in flight at a time."""
 Key = tuple[int, str]
@@ -104,7 +102,9 @@ async def count_open(connection: BrokerConnection, subjects: Iterable[str]) -> i
     given_up = set(records.given_up)
     for filter_ in shared_filters:
         async with contextlib.aclosing(_stored(connection, filter_)) as messages:
-            given_up |= {(letter.sequence, letter.consumer) async for letter in _dead_letters_in(messages)}
+            async for message in messages:
+                if (dead_letter := _from_flood(message) or _from_advisory(message)) is not None:
+                    given_up.add((dead_letter.sequence, dead_letter.consumer))
     return sum(not records.is_settled(key) for key in given_up)
 
 
@@ -313,13 +313,7 @@ def _from_flood(message: DirectMessage) -> DeadLetter | None:
     return _dead_letter(DlqSubject("malformed", "", sequence), message)
 
 
-async def _dead_letters_in(messages: AsyncGenerator[DirectMessage, None]) -> AsyncGenerator[DeadLetter, None]:
-    async for message in messages:
-        if (dead_letter := _from_flood(message) or _from_advisory(message)) is not None:
-            yield dead_letter
-
-
 def _stored(
     connection: BrokerConnection, subject: str, *, start: int = 1, batch: int = _BATCH
 ) -> AsyncGenerator[DirectMessage, None]:
-    return read_stored(connection, DLQ_STREAM, subject, start=start, batch=batch, stall_s=_STALL_S)
+    return read_stored(connection, DLQ_STREAM, subject, start=start, batch=batch)

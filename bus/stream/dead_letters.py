@@ -16,11 +16,9 @@ from datetime import datetime
 from weakref import WeakKeyDictionary
 
 from nats.js.api import RawStreamMsg
-from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import is_broker_reply
-from fedbus.bus.broker.error_codes import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.subjects import EVENT_STREAM, DlqSubject, flood_subject, sender_of
@@ -126,12 +124,10 @@ async def _put_in_flood(
 
 async def _is_genuine(connection: BrokerConnection, sender: str, message: RawStreamMsg | None) -> bool:
     """Return whether a message on a flood subject matches an event that exists and is from this sender."""
-    headers = dict((message.headers if message else None) or {})
     if message is None or is_broker_reply(message):
         return False
-    try:
-        event = await connection.persist(lambda: connection.js.get_msg(EVENT_STREAM, int_header(headers, SEQUENCE)))
-    except NotFoundError:
+    event = await connection.message_at(EVENT_STREAM, int_header(dict(message.headers or {}), SEQUENCE))
+    if event is None:
         return False
     return sender_of(event.subject or "") == sender and (event.data or b"")[:MAX_BODY] == (message.data or b"")
 
@@ -150,26 +146,10 @@ async def put_if_last(
     *,
     replaces: int,
 ) -> bool:
-    """Write a message to the DLQ, on condition that ``replaces`` is the sequence of the last one on its subject.
-
-    Args:
-        replaces: sequence in the DLQ; 0 if the subject must be unused.
-
-    Returns:
-        False if the condition does not hold. Nothing was written then.
-    """
-
-    async def attempt() -> bool:
-        expected = {"Nats-Expected-Last-Subject-Sequence": str(replaces)}
-        try:
-            await connection.js.publish(str(subject), body, stream=DLQ_STREAM, headers=expected | (headers or {}))
-        except APIError as error:
-            if error.err_code != WRONG_LAST_SEQUENCE:
-                raise
-            return False
-        return True
-
-    return await connection.persist(attempt)
+    """Write a message to the DLQ. Return False if ``replaces`` is not the sequence of the last one on its subject."""
+    return (
+        await connection.publish_if_last(str(subject), body, replaces, headers=headers, stream=DLQ_STREAM) is not None
+    )
 
 
 async def newest_on_dlq(connection: BrokerConnection, subject: DlqSubject) -> tuple[int, bool]:

@@ -9,8 +9,7 @@ from collections.abc import AsyncIterator
 
 import nats.errors
 from nats.aio.msg import Msg
-from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy, RawStreamMsg
-from nats.js.errors import NotFoundError
+from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import is_broker_reply, lost_sequences, stream_state
@@ -19,7 +18,7 @@ from fedbus.bus.interface import CaughtUp
 from fedbus.bus.schemas.envelope import Stored, parse_event
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, event_subject, matches
 from fedbus.bus.stream.dead_letters import send_to_dlq
-from fedbus.bus.stream.publisher import parsed
+from fedbus.bus.stream.publisher import event_in
 from fedbus.bus.stream.pull_reader import ConsumerGone, MessageMetadata, PullReader, metadata_of
 
 BATCH = 512
@@ -53,7 +52,6 @@ class EventReader:
     It reads through its own consumer. If events are missing, it requests them from the stream's leader.
 
     Attributes:
-        skipped: how many malformed messages were sent to the dead-letter queue.
         missing: sequences that no broker can return, because its store is damaged. Events are never deleted, so a
             reader of the whole stream finds every missing one, except in gaps of more than ``MAX_RECOVERED``. A reader
             with a filter cannot know the subject of a missing event, and lists all that may have matched.
@@ -80,7 +78,6 @@ class EventReader:
         """Events that the consumer has yet to deliver, by its own count."""
         self._recovered: deque[Stored] = deque()
         """Events from the stream's leader that the consumer did not deliver."""
-        self.skipped = 0
         self.missing: list[int] = []
 
     def __aiter__(self) -> AsyncIterator[Stored | CaughtUp]:
@@ -116,9 +113,7 @@ class EventReader:
         try:
             stored = read_event(message, metadata)
         except MalformedEventError as error:
-            self.skipped += await send_to_dlq(
-                self._connection, metadata.sequence, message.subject, error.message, message.data
-            )
+            await send_to_dlq(self._connection, metadata.sequence, message.subject, error.message, message.data)
             stored = None
         # Remove the message last, so that it is not lost if this call is cancelled.
         self._ready.popleft()
@@ -183,12 +178,11 @@ class EventReader:
             self._last = end - MAX_RECOVERED - 1
         while self._last < end - 1:
             sequence = self._last + 1
-            message = await self._get_from_leader(sequence)
+            message = await self._connection.message_at(EVENT_STREAM, sequence)
             if message is None:
                 self._report_missing(sequence)
-            elif message.subject and message.time and any(matches(part, message.subject) for part in self._filters):
-                event = None if is_broker_reply(message) else parsed(message.data or b"", message.subject)
-                self._recovered += [Stored(sequence, message.time, event)] if event else []
+            elif any(matches(part, message.subject or "") for part in self._filters) and (stored := event_in(message)):
+                self._recovered.append(stored)
             self._last = sequence
 
     def _report_missing(self, sequence: int) -> None:
@@ -198,15 +192,6 @@ class EventReader:
         if sequence not in self._connection.unreadable:
             self._connection.unreadable.add(sequence)
             log.error("event %d of the stream cannot be read: the broker's store is damaged", sequence)
-
-    async def _get_from_leader(self, sequence: int) -> RawStreamMsg | None:
-        async def attempt() -> RawStreamMsg:
-            return await self._connection.js.get_msg(EVENT_STREAM, sequence)
-
-        try:
-            return await self._connection.persist(attempt)
-        except NotFoundError:
-            return None
 
     async def _newest(self) -> int:
         """Return the sequence of the newest event that matches the filters, from the leader of the stream.
@@ -229,8 +214,7 @@ class EventReader:
         return newest
 
     async def _last_sequence(self) -> int:
-        info = await self._connection.persist(lambda: self._connection.js.stream_info(EVENT_STREAM))
-        return info.state.last_seq
+        return (await self._connection.stream_info(EVENT_STREAM)).state.last_seq
 
     async def _start(self) -> None:
         """Create a consumer that begins after the last event that was read."""

@@ -8,10 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import nats.errors
+from nats.js.api import RawStreamMsg
 from nats.js.errors import APIError
 
-from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.direct_get import is_broker_reply_at, read_stored
+from fedbus.bus.broker.connection import BrokerConnection, if_last
+from fedbus.bus.broker.direct_get import is_broker_reply, is_broker_reply_at, read_stored
 from fedbus.bus.broker.error_codes import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Message, Pipeline, PublishAck
 from fedbus.bus.errors import ConflictingEventError, MalformedEventError
@@ -165,16 +166,24 @@ async def find_event(connection: BrokerConnection, subject: str) -> tuple[Stored
     if last is None:
         return None, 0
     assert last.seq is not None
-    stored = read_stored(connection, EVENT_STREAM, subject, start=1, batch=_BATCH, stall_s=ANSWER_S)
+    stored = read_stored(connection, EVENT_STREAM, subject, batch=_BATCH)
     async with contextlib.aclosing(stored) as messages:
         async for message in messages:
-            event = parsed(message.data, subject)
+            event = _parsed(message.data, subject)
             if event is not None and not await is_broker_reply_at(connection, EVENT_STREAM, message.sequence):
                 return Stored(message.sequence, message.time, event), last.seq
     return None, last.seq
 
 
-def parsed(body: bytes, subject: str) -> Event | None:
+def event_in(message: RawStreamMsg | None) -> Stored | None:
+    """Return the event in a message from the stream's leader; ``None`` if it is invalid or a reply of the broker."""
+    if message is None or message.seq is None or message.time is None or is_broker_reply(message):
+        return None
+    event = _parsed(message.data or b"", message.subject or "")
+    return None if event is None else Stored(message.seq, message.time, event)
+
+
+def _parsed(body: bytes, subject: str) -> Event | None:
     """Return the event in a stored message; ``None`` if it is malformed or on another event's subject."""
     try:
         event = parse_event(body)
@@ -190,9 +199,8 @@ def _outgoing(event: Event) -> _Outgoing:
 def _message(item: _Outgoing) -> Message:
     # A batch needs no message ids. If one of its events is in the stream already, the broker refuses the batch because
     # of this condition, and the publisher sends the events one by one.
-    return Message(item.subject, item.body, {"Nats-Expected-Last-Subject-Sequence": "0"})
+    return Message(item.subject, item.body, if_last(0))
 
 
 def _conditions(event: Event, expected: int) -> dict[str, str]:
-    """Return the headers of a conditional write. The dict is always new, because the client modifies it."""
-    return {"Nats-Expected-Last-Subject-Sequence": str(expected), "Nats-Msg-Id": event.id}
+    return if_last(expected) | {"Nats-Msg-Id": event.id}

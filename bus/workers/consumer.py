@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 import nats.errors
 from nats.aio.msg import Msg
-from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo
+from nats.js.api import ConsumerConfig, ConsumerInfo
 from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.connection import BrokerConnection
@@ -26,7 +26,7 @@ from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.subjects import EVENT_STREAM, valid_token
+from fedbus.bus.schemas.subjects import EVENT_STREAM
 from fedbus.bus.stream.dead_letter_index import count_open
 from fedbus.bus.stream.dead_letters import send_to_dlq
 from fedbus.bus.stream.event_reader import read_event
@@ -130,12 +130,14 @@ class PullConsumer:
 
     stream = EVENT_STREAM
 
-    def __init__(self, connection: BrokerConnection, config: ConsumerConfig, backoff: Sequence[float]) -> None:
+    def __init__(
+        self, connection: BrokerConnection, config: ConsumerConfig, backoff: Sequence[float] | None = None
+    ) -> None:
         assert config.durable_name is not None
         self.name = config.durable_name
         self.connection = connection
         self._config = config
-        self._backoff = tuple(backoff)
+        self._backoff = tuple(backoff or BACKOFF_S)
         self.reader = PullReader(connection, self.stream, self.name)
         self.ack_wait_s = config.ack_wait or 30.0
         self.max_deliver = config.max_deliver or -1
@@ -243,30 +245,6 @@ class PullConsumer:
             for message in self.reader.drain():
                 with contextlib.suppress(nats.errors.Error):
                     await message.nak()
-
-
-@contextlib.asynccontextmanager
-async def pull_consumer(
-    connection: BrokerConnection,
-    durable: str,
-    filters: tuple[str, ...],
-    *,
-    ack_wait_s: float,
-    max_deliver: int,
-    max_ack_pending: int,
-    backoff: Sequence[float] | None,
-) -> AsyncIterator[PullConsumer]:
-    """Join the durable consumer named ``durable``, or create it. ``Bus.pull`` explains the arguments."""
-    config = ConsumerConfig(
-        durable_name=valid_token(durable),
-        ack_policy=AckPolicy.EXPLICIT,
-        ack_wait=ack_wait_s,
-        max_deliver=max_deliver,
-        max_ack_pending=max_ack_pending,
-        filter_subjects=list(filters),
-    )
-    async with PullConsumer(connection, config, backoff or BACKOFF_S).open() as consumer:
-        yield consumer
 
 
 @dataclass(frozen=True)

@@ -11,14 +11,11 @@ itself never changes. It leaves the list of open dead letters once the event was
 
 from __future__ import annotations
 
-import contextlib
 import json
-from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from nats.aio.msg import Msg
-from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo, RawStreamMsg
-from nats.js.errors import NotFoundError
+from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import is_broker_reply
@@ -28,9 +25,9 @@ from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM, NO_CONSUMER, DlqSubject, dlq_filter, matches, parse_dlq_subject
 from fedbus.bus.stream.dead_letters import DeadLetter, newest_on_dlq, put_if_last, send_to_dlq
-from fedbus.bus.stream.publisher import parsed
+from fedbus.bus.stream.publisher import event_in
 from fedbus.bus.stream.pull_reader import metadata_of
-from fedbus.bus.workers.consumer import BACKOFF_S, EventDelivery, PullConsumer, list_consumers
+from fedbus.bus.workers.consumer import EventDelivery, PullConsumer, list_consumers
 
 MAX_RETRIES_PENDING = 16
 """Retry requests that the workers of one consumer may hold at a time."""
@@ -66,7 +63,7 @@ class RetryConsumer(PullConsumer):
 
     stream = DLQ_STREAM
 
-    def __init__(self, connection: BrokerConnection, consumer: PullConsumer) -> None:
+    def __init__(self, consumer: PullConsumer) -> None:
         config = ConsumerConfig(
             durable_name=consumer.name,
             ack_policy=AckPolicy.EXPLICIT,
@@ -76,7 +73,7 @@ class RetryConsumer(PullConsumer):
             max_ack_pending=MAX_RETRIES_PENDING,
             filter_subject=dlq_filter("retry", consumer.name),
         )
-        super().__init__(connection, config, BACKOFF_S)
+        super().__init__(consumer.connection, config)
         self.max_deliver = consumer.max_deliver
 
     async def _deliver(self, message: Msg) -> EventDelivery | None:
@@ -105,17 +102,14 @@ class RetryConsumer(PullConsumer):
         After a crash in between, the request is delivered again, and the record shows that the event was handled.
         """
         crash_point("worker.handled_again")
-        handled = DlqSubject("handled", self.name, _subject_of(message).sequence)
-        newest, is_recorded = await newest_on_dlq(self.connection, handled)
-        if not is_recorded:
-            await put_if_last(self.connection, handled, b"", replaces=newest)
+        await _record_handled(self.connection, self.name, _subject_of(message).sequence, b"")
         crash_point("worker.noted")
         await super().acknowledge(message)
 
     async def send_to_dlq(self, message: Msg, reason: str, *, malformed: bool = False) -> None:
         """Write a new dead letter for the event with the reason of this failure, and then end the request."""
         sequence = _subject_of(message).sequence
-        original = await _get_message(self.connection, sequence)
+        original = await self.connection.message_at(EVENT_STREAM, sequence)
         subject, body = (original.subject or "", original.data or b"") if original else ("", b"")
         self.buried += await send_to_dlq(
             self.connection,
@@ -127,13 +121,6 @@ class RetryConsumer(PullConsumer):
             replaces=_dead_letter_sequence(message),
         )
         await self._terminate(message)
-
-
-@contextlib.asynccontextmanager
-async def retries_of(consumer: PullConsumer) -> AsyncIterator[PullConsumer]:
-    """Receive the retry requests for the workers of ``consumer``."""
-    async with RetryConsumer(consumer.connection, consumer).open() as retries:
-        yield retries
 
 
 async def retry(connection: BrokerConnection, dead_letter: DeadLetter) -> Retry:
@@ -151,7 +138,7 @@ async def retry(connection: BrokerConnection, dead_letter: DeadLetter) -> Retry:
         raise DeadLetterMalformedError(
             f"cannot retry {dead_letter.sequence}: {stored}", hint="correct the program that published it"
         )
-    message = await _get_message(connection, dead_letter.sequence)
+    message = await connection.message_at(EVENT_STREAM, dead_letter.sequence)
     consumers = await _accepting_consumers(connection, dead_letter, (message and message.subject) or "")
     if not consumers:
         consumer = dead_letter.consumer
@@ -171,28 +158,21 @@ async def settle(connection: BrokerConnection, dead_letter: DeadLetter, reason: 
 
     The dead letter stays in the DLQ. A separate message records the reason.
     """
-    handled = DlqSubject("handled", dead_letter.consumer or NO_CONSUMER, dead_letter.sequence)
+    note = json.dumps({"settled": reason}).encode()
+    await _record_handled(connection, dead_letter.consumer or NO_CONSUMER, dead_letter.sequence, note)
+
+
+async def _record_handled(connection: BrokerConnection, consumer: str, sequence: int, note: bytes) -> None:
+    handled = DlqSubject("handled", consumer, sequence)
     newest, is_recorded = await newest_on_dlq(connection, handled)
     if not is_recorded:
-        await put_if_last(connection, handled, json.dumps({"settled": reason}).encode(), replaces=newest)
+        await put_if_last(connection, handled, note, replaces=newest)
 
 
 async def read_event_at(connection: BrokerConnection, sequence: int) -> Stored | str:
     """Return the event with this sequence in the event stream, or the reason why there is none."""
-    message = await _get_message(connection, sequence)
-    if message is None:
-        return "the event is no longer in the stream"
-    event = None if is_broker_reply(message) else parsed(message.data or b"", message.subject or "")
-    if event is None or message.time is None:
-        return "the event is not valid"
-    return Stored(sequence, message.time, event)
-
-
-async def _get_message(connection: BrokerConnection, sequence: int) -> RawStreamMsg | None:
-    try:
-        return await connection.persist(lambda: connection.js.get_msg(EVENT_STREAM, sequence))
-    except NotFoundError:
-        return None
+    message = await connection.message_at(EVENT_STREAM, sequence)
+    return "the event is no longer in the stream" if message is None else event_in(message) or "the event is not valid"
 
 
 async def _request_retry(connection: BrokerConnection, dead_letter: DeadLetter, consumer: str) -> bool:

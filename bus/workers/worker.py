@@ -10,7 +10,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
-from fedbus.bus.workers.retries import retries_of
+from fedbus.bus.workers.retries import RetryConsumer
 
 FETCH_S = 5.0
 """Seconds that a request for events waits before it is repeated."""
@@ -44,61 +44,32 @@ async def work(
         on_dead_letter: called with the event and the reason before the event goes to the DLQ. It can run more than once
             for an event, so it must be idempotent.
     """
-    worker = _Worker(handler, concurrency, permanent, attempts, on_dead_letter)
-    try:
-        async with retries_of(consumer) as retries, asyncio.TaskGroup() as group:
-            group.create_task(worker.take(consumer, concurrency, group))
-            group.create_task(worker.take(retries, 1, group))
-    except BaseExceptionGroup as failures:
-        raise_first(failures)
+    slots = asyncio.Semaphore(concurrency)
 
+    async def give_up(delivery: EventDelivery, reason: str) -> None:
+        log.error("sent to the DLQ at attempt %d: %s", delivery.attempt, reason, extra=_log_context(delivery))
+        if on_dead_letter is not None:
+            await on_dead_letter(delivery.stored, reason)
+        await delivery.terminate(reason)
 
-class _Worker:
-    """Handles the events of several consumers, ``concurrency`` at a time in total."""
-
-    def __init__(
-        self,
-        handler: Handler,
-        concurrency: int,
-        permanent: tuple[type[Exception], ...],
-        attempts: int | None,
-        on_dead_letter: OnDeadLetter | None,
-    ) -> None:
-        self._handler = handler
-        self._permanent = permanent
-        self._attempts = attempts
-        self._on_dead_letter = on_dead_letter
-        self._slots = asyncio.Semaphore(concurrency)
-
-    async def take(self, consumer: PullConsumer, at_once: int, group: asyncio.TaskGroup) -> None:
-        """Handle the events of one consumer without end, ``at_once`` at a time."""
-        running: set[asyncio.Task[None]] = set()
-        while True:
-            if len(running) >= at_once:
-                await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-            # Fetch only as many as can be handled soon, because ``_keep_alive`` withholds them from other workers.
-            for delivery in await consumer.fetch(at_once - len(running), timeout_s=FETCH_S):
-                task = group.create_task(self._handle(consumer, delivery))
-                running.add(task)
-                task.add_done_callback(running.discard)
-
-    async def _handle(self, consumer: PullConsumer, delivery: EventDelivery) -> None:
+    async def handle(delivery: EventDelivery) -> None:
+        # Retries have the same ``ack_wait_s`` and ``max_deliver`` as the consumer.
         heartbeat = asyncio.create_task(_keep_alive(consumer, delivery))
-        last = self._attempts or consumer.max_deliver
+        last = attempts or consumer.max_deliver
         try:
             if 0 < last < delivery.attempt:
-                await self._send_to_dlq(delivery, f"its worker ended {delivery.attempt - 1} times while handling it")
+                await give_up(delivery, f"its worker ended {delivery.attempt - 1} times while handling it")
                 return
-            async with self._slots:
-                await self._handler(delivery.stored)
+            async with slots:
+                await handler(delivery.stored)
         except asyncio.CancelledError:
             # This worker is stopping, so another one may handle the event at once.
             await delivery.nak(0)
             raise
-        except (FedbusError, OSError, TimeoutError) + self._permanent as error:  # noqa: RUF005 - what mypy can follow
+        except (FedbusError, OSError, TimeoutError) + permanent as error:  # noqa: RUF005 - what mypy can follow
             reason = f"{type(error).__name__}: {error}"
-            if isinstance(error, self._permanent) or 0 < last <= delivery.attempt:
-                await self._send_to_dlq(delivery, reason)
+            if isinstance(error, permanent) or 0 < last <= delivery.attempt:
+                await give_up(delivery, reason)
             else:
                 log.warning("attempt %d failed: %s", delivery.attempt, reason, extra=_log_context(delivery))
                 await delivery.nak()
@@ -108,11 +79,23 @@ class _Worker:
             heartbeat.cancel()
             await asyncio.gather(heartbeat, return_exceptions=True)
 
-    async def _send_to_dlq(self, delivery: EventDelivery, reason: str) -> None:
-        log.error("sent to the DLQ at attempt %d: %s", delivery.attempt, reason, extra=_log_context(delivery))
-        if self._on_dead_letter is not None:
-            await self._on_dead_letter(delivery.stored, reason)
-        await delivery.terminate(reason)
+    async def take(source: PullConsumer, at_once: int) -> None:
+        running: set[asyncio.Task[None]] = set()
+        while True:
+            if len(running) >= at_once:
+                await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+            # Fetch only as many as can be handled soon, because ``_keep_alive`` withholds them from other workers.
+            for delivery in await source.fetch(at_once - len(running), timeout_s=FETCH_S):
+                task = group.create_task(handle(delivery))
+                running.add(task)
+                task.add_done_callback(running.discard)
+
+    try:
+        async with RetryConsumer(consumer).open() as retries, asyncio.TaskGroup() as group:
+            group.create_task(take(consumer, concurrency))
+            group.create_task(take(retries, 1))
+    except BaseExceptionGroup as failures:
+        raise_first(failures)
 
 
 async def _keep_alive(consumer: PullConsumer, delivery: EventDelivery) -> None:

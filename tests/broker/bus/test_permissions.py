@@ -24,7 +24,7 @@ from fedbus.bus.schemas.payload import GC, OPERATOR, payloads, roles
 from fedbus.bus.schemas.subjects import DlqSubject, event_subject, events_of, live_subject
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.stream.event_reader import EventReader
-from fedbus.bus.workers.retries import read_event_at, retries_of
+from fedbus.bus.workers.retries import RetryConsumer, read_event_at
 from fedbus.bus.workers.worker import work
 from tests.broker.bus.conftest import failed, nats_client
 from tests.builders import subject_example
@@ -308,7 +308,7 @@ async def test_no_reader_takes_what_the_broker_copied_for_what_stands_there(
             await wait_for(partial(_is_stored, operator, forged, stream="DLQ"))
         async with (
             worker.pull("evaluator", events_of(unique_run), max_deliver=2, ack_wait_s=5) as consumer,
-            retries_of(consumer) as retries,
+            RetryConsumer(consumer).open() as retries,
         ):
             assert (await operator.retry(dead_letter)).asked == ("evaluator",)
             (delivery,) = await retries.fetch(1, timeout_s=10)

@@ -24,7 +24,7 @@ from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.bus.stream.dead_letter_index import count_open
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.workers.consumer import PullConsumer
-from fedbus.bus.workers.retries import DeadLetterMalformedError, DeadLetterUnclaimedError, retries_of
+from fedbus.bus.workers.retries import DeadLetterMalformedError, DeadLetterUnclaimedError, RetryConsumer
 from fedbus.bus.workers.worker import work
 from tests.broker.bus.conftest import failed
 from tests.conftest import wait_for
@@ -95,7 +95,7 @@ async def test_a_letter_is_handled_after_all_and_leaves_the_list_only_then(bus: 
 
 
 async def _idle(consumer: PullConsumer) -> bool:
-    async with retries_of(consumer) as retries:
+    async with RetryConsumer(consumer).open() as retries:
         return await consumer.pending() == 0 and await retries.pending() == 0
 
 
@@ -318,7 +318,7 @@ async def test_an_event_that_kills_its_worker_repeatedly_ends_as_a_dead_letter(
         dead_letter = await wait_for_dead_letter(bus, unique_run)
     async with (
         bus.pull(unique_run, events_of(unique_run), max_deliver=2, ack_wait_s=0.2) as consumer,
-        retries_of(consumer) as retries,
+        RetryConsumer(consumer).open() as retries,
     ):
         await bus.retry(dead_letter)
         for attempt in (1, 2):

@@ -17,7 +17,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, events_of
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
-from fedbus.bus.workers.retries import retries_of
+from fedbus.bus.workers.retries import RetryConsumer
 from tests.chaos.torn import Torn, leader_of
 from tests.conftest import wait_for
 
@@ -94,7 +94,7 @@ async def test_a_letter_that_is_buried_through_one_broker_is_listed_and_given_ba
         async with (
             bus_1.pull(durable, events_of(unique_run)) as first,
             bus_2.pull(durable, events_of(unique_run)) as second,
-            retries_of(second) as again,
+            RetryConsumer(second).open() as again,
         ):
             for number in range(1, 6):
                 event = await bus_3.publish(RoundStarted(run=unique_run, round=number))

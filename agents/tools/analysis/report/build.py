@@ -15,17 +15,6 @@ from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION, Sele
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, UserSummary, summary_of
-from fedbus.agents.tools.analysis.report.build import (
-    BestModel,
-    ClassReport,
-    ClientCounts,
-    Confusion,
-    FinalModel,
-    LabelsReport,
-    Report,
-    RoundReport,
-    TimeReport,
-)
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.values import Frozen
