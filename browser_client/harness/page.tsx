@@ -7,7 +7,7 @@ import '../src/dashboard/style.css';
 import type { ClientView } from '../src/gateway/client';
 import { App } from '../src/dashboard/app';
 import { ModelContext } from '../src/dashboard/context';
-import { type Link, Model } from '../src/dashboard/model';
+import { type GatewayLink, Model } from '../src/dashboard/model';
 import { Task } from '../src/dashboard/pages/train';
 import { deviceResults } from '../src/objects/results';
 import { type Target, toImages } from '../src/training/image_files';
@@ -28,7 +28,7 @@ declare global {
      */
     keep: (put: Readonly<Record<string, number[]>>, get: string[], quota?: number) => Promise<(number[] | null)[]>;
     /** Render the dashboard with this connection to a gateway, and with this tab as a client. */
-    showPage: (link: Link, participation: Participation | null) => void;
+    showPage: (link: GatewayLink, participation: Participation | null) => void;
   }
 }
 

@@ -1,14 +1,13 @@
 /**
  * Runs the client's modules for browser tests: whole tasks with a record of their batches, or repeated single steps.
  */
-import { sha256Hex } from '../src/objects/digest';
 import { deviceResults } from '../src/objects/results';
-import { ObjectStore } from '../src/objects/store';
+import { ObjectStore, sha256Hex } from '../src/objects/store';
 import { parseJson } from '../src/schemas/checks';
 import { type Ref, type Task, TaskSpec } from '../src/schemas/generated/protocol';
 import { choose, engines } from '../src/training/choice';
 import type { Engine } from '../src/training/engine';
-import { FrozenLayers, nameLayers } from '../src/training/frozen_layers';
+import { FrozenLayers, nameLayers } from '../src/training/features';
 import { kindOf } from '../src/training/kind';
 import { filesOf, offered, parseManifest } from '../src/training/manifest';
 import { runTask } from '../src/training/task';

@@ -20,7 +20,7 @@ if (settings.headless) {
   const note =
     'This tab trains without drawing the dashboard. To see it, remove headless=1 (or unseen=1) from the address.';
   document.body.textContent = note;
-  void import('./tab/headless').then(({ trainHeadless }) => trainHeadless(settings));
+  void import('./tab/participation').then(({ trainHeadless }) => trainHeadless(settings));
 } else {
   void import('./dashboard/start').then(({ start }) => start(settings));
 }

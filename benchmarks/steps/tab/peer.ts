@@ -1,7 +1,7 @@
 /** Helpers for the modules in peers/: read the artifacts' weights, and prepare targets and attention masks. */
 import type { Manifest } from '../../../browser_client/src/schemas/generated/manifest';
 import type { EngineFiles, EngineMaker } from '../../../browser_client/src/training/engine';
-import { softTargets } from '../../../browser_client/src/training/soft_targets';
+import { softTargets } from '../../../browser_client/src/training/step_engine';
 import type { ModelSpec } from './models';
 
 /**

@@ -1,9 +1,8 @@
 /** Measure training steps of one engine of the browser client, or of another library behind the same interface. */
 import type { Manifest } from '../../../browser_client/src/schemas/generated/manifest';
 import { choose, engines } from '../../../browser_client/src/training/choice';
-import type { Engine } from '../../../browser_client/src/training/engine';
+import { type Engine, moduleName } from '../../../browser_client/src/training/engine';
 import { filesOf, offered, parseManifest } from '../../../browser_client/src/training/manifest';
-import { moduleName } from '../../../browser_client/src/training/module_name';
 import type { PeerMaker } from './peer';
 
 /** A command: open an engine, take the steps that are compared with torch, or repeat the measured work for some time. */

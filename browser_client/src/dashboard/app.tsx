@@ -1,7 +1,9 @@
 /** The frame around every view: header, connection problems, and the view for the current URL. */
 import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
 import { ModelContext, RunName, useLoaded, useModel } from './context';
-import { FILE_SUFFIX, isMissing, type Model, type OpenRun } from './model';
+import { asSentence, percent } from './format';
+import { FILE_SUFFIX, type GatewayLink, isMissing, type Model, type OpenRun } from './model';
 import { ComparePage } from './pages/compare';
 import { EventsPage } from './pages/events';
 import { NewRunPage } from './pages/new_run';
@@ -12,11 +14,8 @@ import { SettingsPage } from './pages/settings';
 import { SweepPage } from './pages/sweep';
 import { TrainPage } from './pages/train';
 import { UserPage } from './pages/user';
-import { LinkBanner } from './parts/banner';
-import { DropZone } from './parts/open_file';
+import { Chip, Heading, Link } from './parts/elements';
 import { Scrubber } from './parts/scrubber';
-import { Heading, Link } from './parts/small';
-import { TabChip } from './parts/tab_chip';
 import { type Route, runOf } from './route';
 
 export function App({ model }: { model: Model }): JSX.Element {
@@ -174,4 +173,116 @@ function RunView({ route, run }: { route: Extract<Route, { run: string }>; run: 
     case 'settings':
       return <SettingsPage run={run} />;
   }
+}
+
+/** Accept files dropped on any view. Without this, the browser would navigate to the file. */
+function DropZone(): JSX.Element | null {
+  const model = useModel();
+  const [isOver, setIsOver] = useState(false);
+  useEffect(() => {
+    const hover = (event: DragEvent): void => {
+      event.preventDefault();
+      setIsOver(event.type === 'dragover');
+    };
+    const drop = (event: DragEvent): void => {
+      hover(event);
+      const files = [...(event.dataTransfer?.files ?? [])];
+      if (files.length === 0) return;
+      if (model.onDroppedFiles !== null) model.onDroppedFiles(files, event.dataTransfer!);
+      else void model.openFiles(files);
+    };
+    const handlers = { dragover: hover, dragleave: hover, drop } as const;
+    for (const [name, handler] of Object.entries(handlers)) addEventListener(name as 'drop', handler);
+    return () => {
+      for (const [name, handler] of Object.entries(handlers)) removeEventListener(name as 'drop', handler);
+    };
+  }, [model]);
+  if (isOver) return <div class="dropping">Drop it here</div>;
+  if (model.fileProblem === '') return null;
+  return (
+    <p class="banner" data-kind="problem" role="alert">
+      {model.fileProblem}
+    </p>
+  );
+}
+
+/** A banner above every view if the gateway denies access, is unreachable or does not respond. */
+function LinkBanner(): JSX.Element | null {
+  const { link } = useModel();
+  if (link.state === 'refused') return <Refused code={link.code} problem={link.problem} />;
+  if (link.state !== 'lost') return null;
+  return (
+    <p class="banner" data-kind="problem" role="alert" id="lost">
+      <b>{asSentence(link.problem)}</b> The dashboard shows the last data it received. It tries to reconnect every few
+      seconds and then loads what it has missed.
+    </p>
+  );
+}
+
+/** Ask for another token. It is passed in the address, which the dashboard reads after a reload. */
+function Refused({ code, problem }: { code: string; problem: string }): JSX.Element {
+  const [token, setToken] = useState('');
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    location.hash = `#token=${encodeURIComponent(token.trim())}`;
+    location.reload();
+  };
+  return (
+    <form class="banner" data-kind="problem" id="refused-token" onSubmit={submit}>
+      <p role="alert">
+        <b>The gateway denied access:</b> {problem} (<code>{code}</code>)
+      </p>
+      <p>
+        Open the address that <code>fedbus dashboard</code> prints, or enter a token:
+      </p>
+      <span class="tools">
+        <input
+          type="password"
+          autocomplete="off"
+          aria-label="Token"
+          value={token}
+          onInput={(event) => setToken(event.currentTarget.value)}
+        />
+        <button type="submit" disabled={token.trim() === ''}>
+          Use this token
+        </button>
+      </span>
+    </form>
+  );
+}
+
+const LINK_TEXTS: Readonly<Record<GatewayLink['state'], string>> = {
+  connecting: 'connecting',
+  open: 'connected',
+  none: 'from file',
+  refused: 'no access',
+  lost: 'disconnected',
+};
+
+/** The status in the header: the training progress of this tab, or the connection to the gateway. */
+function TabChip(): JSX.Element {
+  const { tab, link } = useModel();
+  const participation = tab?.participation ?? null;
+  if (participation !== null && participation.state !== 'idle') {
+    const { current } = participation.view;
+    const share = current?.stage === 'uploading' ? 1 : (current?.progress?.share ?? 0);
+    return (
+      <Link to={{ view: 'train' }} class="tab">
+        <Chip kind={participation.state}>
+          {current === null ? (
+            <>
+              <span class="wide">this tab: </span>
+              {participation.state}
+            </>
+          ) : (
+            <>
+              training <span class="wide">{current.task.user} </span>
+              {percent(share)}
+            </>
+          )}
+        </Chip>
+      </Link>
+    );
+  }
+  return <Chip kind={link.state}>{LINK_TEXTS[link.state]}</Chip>;
 }

@@ -1,4 +1,7 @@
-/** Preact contexts and hooks that give components the model and data that loads asynchronously. */
+/**
+ * Preact contexts and hooks that give components the model, and data that load asynchronously. After a lost connection,
+ * the data are loaded again.
+ */
 import { createContext } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
 import { type ClassResults, parseDetails } from '../runs/details';
@@ -6,8 +9,8 @@ import type { RunStart } from '../runs/settings_table';
 import { optional, parseJson } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
 import { RunDataset, Scaling, TableSchema } from '../schemas/generated/tables';
+import { messageOf } from '../training/engine';
 import { parseManifest } from '../training/manifest';
-import { type Loadable, LOADING, NOTHING, startLoading } from './loadable';
 import type { Model, OpenRun } from './model';
 import { type TableOrigin, UNKNOWN_ORIGIN } from './units';
 
@@ -97,4 +100,46 @@ export function useManifest(run: OpenRun): Loadable<Manifest> {
     const bytes = await run.object(ref!);
     return bytes && parseManifest(bytes);
   });
+}
+
+/** A loaded value, or the reason why it failed to load. While it is loading, both are empty. */
+export interface Loadable<T> {
+  readonly value: T | null;
+  readonly problem: string;
+  readonly isLoading: boolean;
+}
+
+export const NOTHING = { value: null, problem: '', isLoading: false } as const;
+export const LOADING = { ...NOTHING, isLoading: true } as const;
+
+/** Error codes of a lost connection. Any other error would recur. */
+const LOST = ['unreachable', 'object_unreachable'];
+/** Milliseconds until a value is loaded again. */
+const RETRY_MS = 5_000;
+
+/** Return true for an error after which a later attempt can succeed. */
+export const isLost = (error: unknown): boolean =>
+  LOST.includes((error as { readonly code?: string } | null)?.code ?? '');
+
+/** Call `onResult` with the result of `load`. Returns a function that ends this. */
+export function startLoading<T>(load: () => Promise<T | null>, onResult: (result: Loadable<T>) => void): () => void {
+  let isEnded = false;
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const attempt = (): void => {
+    load().then(
+      (value) => {
+        if (!isEnded) onResult({ ...NOTHING, value });
+      },
+      (error: unknown) => {
+        if (isEnded) return;
+        if (isLost(error)) timer = setTimeout(attempt, RETRY_MS);
+        onResult({ ...NOTHING, problem: messageOf(error) });
+      },
+    );
+  };
+  attempt();
+  return () => {
+    isEnded = true;
+    clearTimeout(timer);
+  };
 }

@@ -11,12 +11,10 @@ import { ROLES } from '../schemas/generated/constants';
 import type { Ref } from '../schemas/generated/protocol';
 import type { UserSummary } from '../schemas/generated/results';
 import type { Participation } from '../tab/participation';
-import { moveFocus } from './focus';
-import { runsToForget } from './forget_runs';
+import { DataUpload } from './data/upload';
 import { OwnData } from './own/examples';
 import { hrefOf, parseRoute, type Route, runOf, runsOf } from './route';
 import type { ServedSweep } from './served_sweep';
-import { DataUpload } from './uploads';
 
 /** Milliseconds between requests for the gateway's state and list of runs. */
 const REFRESH_MS = 3_000;
@@ -59,13 +57,13 @@ export interface TabClient {
 }
 
 /** State of the connection to the gateway. `none` means that there is no gateway: the dashboard shows files only. */
-export type Link =
+export type GatewayLink =
   | { readonly state: 'connecting' | 'open' | 'none' }
   | { readonly state: 'refused' | 'lost'; readonly code: string; readonly problem: string };
 
 export class Model {
   route: Route;
-  link: Link;
+  link: GatewayLink;
   me: Me | null = null;
   /** Null until the gateway has sent the list. */
   runList: readonly RunLine[] | null = null;
@@ -306,4 +304,39 @@ export class Model {
     this.#objects ??= openObjectCache(folder).then((cache) => new ObjectStore(folder, cache, undefined, api.fetchFrom));
     return (await this.#objects).get(ref);
   }
+}
+
+/** Views whose URL contains a choice. After another choice, the person stays at the same place. */
+const CHOOSING_VIEWS: readonly Route['view'][] = ['compare', 'events'];
+
+/** Start a new view at its top, for screen readers as well. Call this after it was drawn. */
+function moveFocus(before: Route['view'], view: Route['view']): void {
+  // The body has the focus if the chosen element is gone.
+  const isFocused = document.activeElement !== document.body;
+  if (before === view && CHOOSING_VIEWS.includes(view) && isFocused) return;
+  scrollTo(0, 0);
+  document.querySelector<HTMLElement>('main h1')?.focus({ preventScroll: true });
+}
+
+/** Most events of opened runs to keep, so that the tab does not run out of memory. They take about a gigabyte. */
+const MAX_EVENTS = 500_000;
+
+/**
+ * Return the names of the runs to forget, those opened first. The runs on screen stay, as do those from files, which the
+ * page cannot load again.
+ */
+export function runsToForget(
+  opened: ReadonlyMap<string, Pick<OpenRun, 'playback' | 'feed'>>,
+  shown: readonly string[],
+  maximum = MAX_EVENTS,
+): readonly string[] {
+  let events = [...opened.values()].reduce((sum, { playback }) => sum + playback.entries.length, 0);
+  const forgotten: string[] = [];
+  for (const [name, { playback, feed }] of opened) {
+    if (events <= maximum) break;
+    if (feed === null || shown.includes(name)) continue;
+    forgotten.push(name);
+    events -= playback.entries.length;
+  }
+  return forgotten;
 }

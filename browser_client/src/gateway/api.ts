@@ -1,5 +1,5 @@
 /** The gateway's HTTP API: the token's role, the lists of runs and clients, and operator commands. */
-import { authorizedFetch } from '../objects/authorized';
+import { authorizedFetch } from '../objects/requests';
 import {
   type Check,
   type Checked,

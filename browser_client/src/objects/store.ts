@@ -1,8 +1,9 @@
 /** Downloads objects by digest: resumes after a lost connection, verifies the bytes, and caches them for all tabs. */
+import { sha256 } from '@noble/hashes/sha2.js';
+import { bytesToHex } from '@noble/hashes/utils.js';
 import type { Ref } from '../schemas/generated/protocol';
 import type { ObjectCache } from './cache';
-import { sha256Hex } from './digest';
-import { MAX_RETRIES, retryDelayMs } from './retry';
+import { MAX_RETRIES, retryDelayMs } from './requests';
 
 /** Milliseconds without new bytes after which a download is aborted and resumed where it stopped. */
 const STALL_TIMEOUT_MS = 20_000;
@@ -175,4 +176,10 @@ class Watchdog {
   stop(): void {
     clearTimeout(this.#timer);
   }
+}
+
+/** Return the SHA-256 as lowercase hex. The browser's Web Crypto is faster, but exists only in secure contexts. */
+export async function sha256Hex(bytes: Uint8Array<ArrayBuffer>): Promise<string> {
+  const subtle = globalThis.crypto?.subtle as SubtleCrypto | undefined;
+  return bytesToHex(subtle === undefined ? sha256(bytes) : new Uint8Array(await subtle.digest('SHA-256', bytes)));
 }

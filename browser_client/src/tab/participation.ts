@@ -3,10 +3,8 @@ import { Client, type ClientView } from '../gateway/client';
 import { Connection, type ConnectionOptions } from '../gateway/connection';
 import type { Ref } from '../schemas/generated/protocol';
 import type { Guess, OwnExamples } from '../training/own_examples';
-import { RestartingWorker } from '../training/restarting_worker';
-import { WorkerTrainer } from '../training/trainer';
+import { RestartingWorker, type TrainerEvent, WorkerTrainer } from '../training/trainer';
 import { TunedTrainer } from '../training/tuned_trainer';
-import { OwnGuesses } from './own_guesses';
 import { PageVersion } from './page_version';
 import { ScreenLock } from './screen_lock';
 import { rememberTraining, type Settings, socketUrl } from './settings';
@@ -128,4 +126,35 @@ export function stateOf(view: ClientView): TabState {
   if (view.current !== null) return 'training';
   if (!view.running) return view.connection === 'closed' ? 'idle' : 'paused';
   return view.connection === 'open' ? 'waiting' : 'connecting';
+}
+
+type Guessed = Extract<TrainerEvent, { readonly type: 'guessed' }>;
+
+/** Relates predictions to the own examples that they are for. The person may change the examples in the meantime. */
+export class OwnGuesses {
+  #id = 0;
+  #run = '';
+  #shard: Uint8Array | null = null;
+
+  /** Return the id with which to request predictions for a shard by a model of this run. */
+  idFor(run: string, shard: Uint8Array): number {
+    if (run !== this.#run || shard !== this.#shard) {
+      this.#id += 1;
+      [this.#run, this.#shard] = [run, shard];
+    }
+    return this.#id;
+  }
+
+  /** Return the latest predictions if they are for this run and shard, otherwise null. */
+  select(latest: Guessed | null, run: string, shard: Uint8Array | null): Guessed['guesses'] | null {
+    return latest?.id === this.#id && run === this.#run && shard === this.#shard ? latest.guesses : null;
+  }
+}
+
+/** Train without showing the dashboard, because drawing it would take a third of the CPU time. */
+export function trainHeadless(settings: Settings): void {
+  const participation = new Participation(settings, () => {
+    document.body.dataset.state = participation.state;
+  });
+  participation.start();
 }

@@ -1,7 +1,7 @@
 /** Read the rows of a CSV file whose columns a run's table has, too. */
 import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
-import { textOf } from '../texts/decode';
+import { textOf } from '../texts/encode';
 import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
 import { findDayFirst, findDecimal, MS_PER_DAY, type Notation, numberOf, timeOf, withoutUnit } from './notation';
 

@@ -1,6 +1,18 @@
-/** Convert texts to classify into token ids. Mirrors data/tokens.py. */
+/** Reads text files as people save them, and converts texts to classify into token ids. Mirrors data/tokens.py. */
 import { PADDING } from '../schemas/generated/constants';
 import type { Rows } from '../training/safetensors';
+
+/** Decode a text file: UTF-16 with a mark at its beginning, UTF-8, or else the code page of Windows. */
+export function textOf(bytes: Uint8Array): string {
+  const [first, second] = bytes;
+  if (first === 0xff && second === 0xfe) return new TextDecoder('utf-16le').decode(bytes);
+  if (first === 0xfe && second === 0xff) return new TextDecoder('utf-16be').decode(bytes);
+  try {
+    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
+  } catch {
+    return new TextDecoder('windows-1252').decode(bytes);
+  }
+}
 
 /** Return the token ids of a text, at most `length` of them. */
 export type Encoder = (text: string, length: number) => readonly number[];

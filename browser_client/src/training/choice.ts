@@ -2,8 +2,7 @@
  * Chooses the training engine: the requested one, or the preferred one that runs in this browser and has its files in
  * the artifacts.
  */
-import { EngineError, type EngineMaker } from './engine';
-import { moduleName } from './module_name';
+import { EngineError, type EngineMaker, moduleName } from './engine';
 
 export type EngineErrorCode = 'engine_unknown' | 'engine_unavailable';
 

@@ -67,3 +67,8 @@ export class EngineError extends Error {
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : `error ${String(error)}`;
 }
+
+/** Return the name of an engine or task type from its module: `ort-training` for `./engines/ort_training.ts`. */
+export function moduleName(path: string): string {
+  return path.replace(/^.*\/|\.ts$/g, '').replaceAll('_', '-');
+}

@@ -1,7 +1,103 @@
-/** The inputs of the trained layers for a user's examples, as in agents/core/learning/task.py. */
+/**
+ * Computes features, the inputs of a model's trained layers, for a user's examples and for each training step. It
+ * avoids computing them twice, as the native client does.
+ */
+import type { Results } from '../objects/results';
+import { sha256Hex } from '../objects/store';
+import type { Manifest } from '../schemas/generated/manifest';
+import type { Ref } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
-import { type FrozenLayers, joined, part } from './frozen_layers';
 import type { Batch, Shard } from './kind';
+
+/** Roles of the graph with the frozen layers, and of the file that may have its weights. */
+const GRAPH = /^(half_)?prefix(_model)?$/;
+const WEIGHTS = /^(half_)?weights$/;
+/** Layers that need less memory for an example compute their result in less time than it takes to find it. */
+const MIN_BYTES = 2 ** 20;
+
+/**
+ * Return a name for the frozen layers in an engine's files, or null if there are none whose results are worth keeping.
+ * Engines round differently, so the name also depends on the engine's label.
+ */
+export async function nameLayers(
+  manifest: Manifest,
+  files: ReadonlyMap<string, Ref>,
+  label: string,
+): Promise<string | null> {
+  const roles = [...files.keys()];
+  if (!roles.some((role) => GRAPH.test(role)) || manifest.memory.forward_per_image < MIN_BYTES) return null;
+  const frozen = roles.filter((role) => GRAPH.test(role) || WEIGHTS.test(role));
+  const text = [label, ...frozen.map((role) => files.get(role)!.sha256)].join('\n');
+  return digest(text);
+}
+
+function digest(text: string): Promise<string> {
+  return sha256Hex(new TextEncoder().encode(text));
+}
+
+/** Runs a model's frozen layers, and reuses their results for examples that this device has processed before. */
+export class FrozenLayers {
+  /** `name` identifies the layers and the engine, as `nameLayers` returns it. */
+  constructor(
+    private readonly engine: Pick<Engine, 'features'>,
+    private readonly name: string,
+    private readonly results: Results,
+  ) {}
+
+  /** Return the features of `count` examples, as `Engine.features` does. */
+  async features(inputs: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array<ArrayBuffer>> {
+    const examples = Array.from({ length: count }, (_, at) => part(inputs, count, at));
+    const names = await Promise.all(examples.map((example) => this.#nameOf(example)));
+    const found = await this.results.get(names);
+    const missing = [...found.keys()].filter((at) => found[at] === null);
+    if (missing.length > 0) {
+      const computed = await this.engine.features(joined(missing.map((at) => examples[at]!)), missing.length);
+      const added = missing.map((at, index) => ({ name: names[at]!, values: part(computed, missing.length, index) }));
+      await this.results.put(added);
+      if (missing.length === count) return computed;
+      for (const [index, at] of missing.entries()) found[at] = added[index]!.values;
+    }
+    return joined(found as Float32Array[]);
+  }
+
+  /**
+   * Return the features of all examples that were generated from one `original`. `compute` is called if they are not
+   * known. `recipe` describes how the examples were generated.
+   */
+  async ofGenerated(
+    original: Float32Array<ArrayBuffer>,
+    recipe: string,
+    compute: () => Promise<Float32Array<ArrayBuffer>>,
+  ): Promise<Float32Array<ArrayBuffer>> {
+    const name = `${await this.#nameOf(original)} ${await digest(recipe)}`;
+    const [known] = await this.results.get([name]);
+    if (known) return known;
+    const values = await compute();
+    await this.results.put([{ name, values }]);
+    return values;
+  }
+
+  async #nameOf({ buffer, byteOffset, byteLength }: Float32Array<ArrayBuffer>): Promise<string> {
+    return `${this.name} ${await sha256Hex(new Uint8Array(buffer, byteOffset, byteLength))}`;
+  }
+}
+
+/** Return the values of one of `count` examples, without copying them. */
+export function part(values: Float32Array<ArrayBuffer>, count: number, at: number): Float32Array<ArrayBuffer> {
+  const size = values.length / count;
+  return values.subarray(at * size, (at + 1) * size);
+}
+
+/** Join arrays of numbers into one. */
+export function joined(parts: readonly Float32Array[]): Float32Array<ArrayBuffer> {
+  const all = new Float32Array(parts.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const values of parts) {
+    all.set(values, at);
+    at += values.length;
+  }
+  return all;
+}
 
 /** Largest number of values in the model's inputs of a user that are kept during a task: 64 MB as float32. */
 const KEPT_VALUES = 2 ** 24;
@@ -66,5 +162,42 @@ export class Features {
       parts.push(await this.engine.features(generatedInputs.subarray(start * size, end * size), end - start));
     }
     return parts.length === 1 ? parts[0]! : joined(parts);
+  }
+}
+
+export interface Step {
+  readonly examples: number;
+  readonly features: Float32Array<ArrayBuffer>;
+  readonly targets: readonly number[];
+}
+
+/** The training steps of a task, with the features that the trained layers take. */
+export class TrainingSteps {
+  /** The steps of one epoch. They are kept if features are, so that those of generated examples are computed once. */
+  #kept: readonly Step[] | null = null;
+
+  /** `batches` returns those of one epoch. `areRepeated` is true if the task uses them more than once. */
+  constructor(
+    private readonly features: Features,
+    private readonly batches: () => Iterable<Batch>,
+    private readonly areRepeated: boolean,
+  ) {}
+
+  /** Return the steps of `count` epochs. They are the same in each epoch. */
+  async *epochs(count: number): AsyncGenerator<Step> {
+    for (let epoch = 0; epoch < count; epoch++) yield* this.#kept ?? this.#newEpoch();
+  }
+
+  async *#newEpoch(): AsyncGenerator<Step> {
+    const mayKeep = this.areRepeated && this.features.areKept;
+    const steps: Step[] = [];
+    for (const batch of this.batches()) {
+      const features = await this.features.ofBatch(batch);
+      const examples = batch.isRepetition ? 0 : batch.indices.length + batch.generatedCount;
+      const step = { examples, features, targets: batch.targets };
+      if (mayKeep) steps.push(step);
+      yield step;
+    }
+    if (mayKeep) this.#kept = steps;
   }
 }

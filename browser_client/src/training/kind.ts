@@ -4,7 +4,7 @@
  */
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Task, TaskSpec } from '../schemas/generated/protocol';
-import { moduleName } from './module_name';
+import { moduleName } from './engine';
 import type { Images, Rows } from './safetensors';
 
 /** The batch of one training step: examples of the shard, followed by examples that were generated from them. */

@@ -1,5 +1,5 @@
 /** Loads the WebAssembly binary of an onnxruntime-web build. */
-import { withRetries } from '../objects/retry';
+import { withRetries } from '../objects/requests';
 import { EngineError, type EngineOptions } from './engine';
 
 /** The settings of onnxruntime-web that are used. Each of its versions declares its own types. */

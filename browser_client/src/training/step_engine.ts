@@ -6,9 +6,7 @@ import type * as Ort from 'onnxruntime-web';
 import { WEIGHTS_FILE } from '../schemas/generated/constants';
 import type { Manifest, StepSpec } from '../schemas/generated/manifest';
 import { type Engine, EngineError, type EngineFiles, messageOf } from './engine';
-import { inputShape } from './manifest';
-import { forwardBatch } from './memory';
-import { softTargets } from './soft_targets';
+import { forwardBatch, inputShape } from './manifest';
 
 /** Results that stay in GPU memory until the next step. artifacts/graph_names.py describes all inputs and outputs. */
 const KEPT_ON_GPU = { new_parameters: 'gpu-buffer', new_state: 'gpu-buffer' } as const;
@@ -201,4 +199,20 @@ class StepEngine implements Engine {
 
 function sizeOf(shape: readonly number[]): number {
   return shape.reduce((product, extent) => product * extent, 1);
+}
+
+/**
+ * Return `classes` target probabilities for each label. Label smoothing e replaces a one-hot target t by
+ * ((1 - e) * t) + (e / classes) (Szegedy et al. 2016, arXiv 1512.00567). Throws EngineError for an invalid label.
+ * The values are identical to those of `soft_targets` in Python.
+ */
+export function softTargets(labels: readonly number[], classes: number, smoothing: number): Float32Array {
+  const targets = new Float32Array(labels.length * classes).fill(smoothing / classes);
+  for (const [at, label] of labels.entries()) {
+    if (!(Number.isInteger(label) && label >= 0 && label < classes)) {
+      throw new EngineError(`the label ${label} is not a class from 0 to ${classes - 1}`);
+    }
+    targets[at * classes + label] = 1 - smoothing + smoothing / classes;
+  }
+  return targets;
 }

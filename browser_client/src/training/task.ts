@@ -3,12 +3,10 @@ import { CheckError } from '../schemas/checks';
 import { MAX_LOSSES } from '../schemas/generated/constants';
 import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
-import { Features } from './features';
-import type { FrozenLayers } from './frozen_layers';
+import { Features, type FrozenLayers, TrainingSteps } from './features';
 import type { Shard, TaskKind } from './kind';
 import { CorrectedSteps, correctsSteps } from './local_steps';
 import { choose } from './selection';
-import { TrainingSteps } from './training_steps';
 import { difference, newState, type Range, replaceRanges } from './user_state';
 
 /**

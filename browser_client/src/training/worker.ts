@@ -1,5 +1,5 @@
 /** The training worker: passes the page's commands to a task runner. */
-import { authorizedFetch } from '../objects/authorized';
+import { authorizedFetch } from '../objects/requests';
 import { openObjectCache } from '../objects/cache';
 import { deviceResults } from '../objects/results';
 import { ObjectStore } from '../objects/store';

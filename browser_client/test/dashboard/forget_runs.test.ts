@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { runsToForget } from '../../src/dashboard/forget_runs';
+import { runsToForget } from '../../src/dashboard/model';
 import type { RunFeed } from '../../src/gateway/feed';
 import { Playback } from '../../src/runs/playback';
 

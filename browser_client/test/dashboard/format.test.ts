@@ -15,7 +15,7 @@ import {
   toSignificant,
   userCells,
 } from '../../src/dashboard/format';
-import { aligned, tickTime } from '../../src/dashboard/parts/line_chart';
+import { aligned, tickTime } from '../../src/dashboard/parts/charts';
 import { countsOf, gridFor } from '../../src/dashboard/parts/user_grid';
 import { type ClientView, foldProgress, newRunView, type RunView } from '../../src/runs/run_view';
 import { differences, flatten, processedLabel, type RunStart, settingsOf } from '../../src/runs/settings_table';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { knownSettings } from '../../src/dashboard/pages/new_run';
-import { DataUpload } from '../../src/dashboard/uploads';
+import { DataUpload } from '../../src/dashboard/data/upload';
 import { type GatewayApi, GatewayError } from '../../src/gateway/api';
 
 test('a draft has no effect on fields that the form no longer has', () => {

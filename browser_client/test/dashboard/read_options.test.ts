@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { asking, fieldsFor, usedColumns, withColumn, withOption } from '../../src/dashboard/read_options';
+import { asking, fieldsFor, usedColumns, withColumn, withOption } from '../../src/dashboard/data/options';
 import type { DataSummary } from '../../src/schemas/generated/uploads';
 
 const column = (name: string): { name: string; type: string; content: string } => ({

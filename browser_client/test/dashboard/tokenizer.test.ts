@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { parseTokenizer } from '../../src/dashboard/tokenizer';
+import { parseTokenizer } from '../../src/texts/tokenizer';
 
 const tokenizer = (type: string, decoder: string, tokens: readonly string[]) =>
   parseTokenizer(

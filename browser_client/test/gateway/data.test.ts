@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type SourceFile, uploadBodies } from '../../src/gateway/data';
+import { type SourceFile, uploadBodies } from '../../src/dashboard/data/upload';
 
 const MAX = 1_048_576;
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { lossCurve } from '../../src/runs/loss_curve';
+import { lossCurve } from '../../src/runs/curves';
 
 test('a short training has a loss for each step', () => {
   expect(lossCurve([2, null, 1], 2, 1)).toEqual({

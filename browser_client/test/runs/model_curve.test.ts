@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { modelCurve } from '../../src/runs/model_curve';
+import { modelCurve } from '../../src/runs/curves';
 import { newRoundView, type RoundView } from '../../src/runs/round_view';
 import { newRunView, type RunView } from '../../src/runs/run_view';
 

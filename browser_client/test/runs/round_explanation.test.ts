@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { computationStart, explainRound, median, roundSeconds, secondsByStage } from '../../src/runs/round_explanation';
+import { computationStart, explainRound, median, roundSeconds, secondsByStage } from '../../src/runs/timing';
 import { newRoundView, type RoundView, type TaskView } from '../../src/runs/round_view';
 
 const at = (seconds: number): string => new Date(Date.UTC(2026, 0, 1) + 1000 * seconds).toISOString();

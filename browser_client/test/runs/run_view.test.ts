@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { about, type TimeLeft, timeLeft } from '../../src/runs/pace';
+import { about, type TimeLeft, timeLeft } from '../../src/runs/timing';
 import { accuracyByRound, currentRound, foldProgress, newRunView, type RunView } from '../../src/runs/run_view';
 import { vectors } from '../vectors';
 import { foldStored, runJson, shownOf, type StoredEvent } from './views';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { bestEntry, measureName, shareDone, shownMeasures, spreadOf } from '../../src/runs/sweep_state';
+import { bestEntry, measureName, shareDone, shownMeasures, spreadOf } from '../../src/dashboard/pages/sweep';
 import { parseJson } from '../../src/schemas/checks';
 import { type SweepRun, SweepState } from '../../src/schemas/generated/results';
 

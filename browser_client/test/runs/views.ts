@@ -1,8 +1,7 @@
 /** Fold the events of test vectors, and compare a view with that of Python. */
-import { bestRound } from '../../src/runs/best_round';
 import { readEntry } from '../../src/runs/entry';
 import { phaseOf, type RoundView } from '../../src/runs/round_view';
-import { foldEvent, ownAccuracyByRound, type RunView } from '../../src/runs/run_view';
+import { bestRound, foldEvent, ownAccuracyByRound, type RunView } from '../../src/runs/run_view';
 import type { Score } from '../../src/schemas/generated/events';
 
 /** A CloudEvent with its sequence and time in the stream. */

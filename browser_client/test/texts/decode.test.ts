@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { textOf } from '../../src/texts/decode';
+import { textOf } from '../../src/texts/encode';
 
 test('text files of Windows and of spreadsheets are decoded', () => {
   const utf16 = Uint8Array.of(0xff, 0xfe, 0xfc, 0, 0x35, 0);

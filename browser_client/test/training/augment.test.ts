@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { sha256Hex } from '../../src/objects/digest';
+import { sha256Hex } from '../../src/objects/store';
 import type { AugmentationSpec } from '../../src/schemas/generated/protocol';
 import { augment, mix } from '../../src/training/augment';
 import { bytes, pattern, vectors } from '../vectors';

@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { choose, engines } from '../../src/training/choice';
-import type { EngineMaker } from '../../src/training/engine';
-import { moduleName } from '../../src/training/module_name';
+import { type EngineMaker, moduleName } from '../../src/training/engine';
 
 function maker(opens: string, preference: number, obstacle: string | null = null): EngineMaker {
   const never = async (): Promise<never> => {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { MemoryResults } from '../../src/objects/results';
 import type { Manifest } from '../../src/schemas/generated/manifest';
-import { FrozenLayers, nameLayers } from '../../src/training/frozen_layers';
+import { FrozenLayers, nameLayers } from '../../src/training/features';
 
 /** Frozen layers that return the double of each value, and record the inputs that they process. */
 function doubling() {

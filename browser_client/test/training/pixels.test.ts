@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { pixelTable, toPixelValues } from '../../src/training/pixels';
+import { pixelTable, toPixelValues } from '../../src/training/kinds/image_classification';
 import { floats, vectors } from '../vectors';
 
 interface Case {

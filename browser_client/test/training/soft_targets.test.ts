@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { softTargets } from '../../src/training/soft_targets';
+import { softTargets } from '../../src/training/step_engine';
 
 describe('soft targets', () => {
   test('are one-hot, or smoothed over all classes', () => {

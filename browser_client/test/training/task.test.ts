@@ -4,7 +4,7 @@ import { type Task, TaskSpec } from '../../src/schemas/generated/protocol';
 import { augment } from '../../src/training/augment';
 import type { Engine } from '../../src/training/engine';
 import { kindOf } from '../../src/training/kind';
-import { pixelTable, toPixelValues } from '../../src/training/pixels';
+import { pixelTable, toPixelValues } from '../../src/training/kinds/image_classification';
 import type { Images } from '../../src/training/safetensors';
 import { REPORT_MS, runTask, type TaskInputs, type TaskProgress } from '../../src/training/task';
 import { shardOf, vectors } from '../vectors';

@@ -6,7 +6,7 @@ import type { Guess } from '../../training/own_examples';
 import { runStartOf, useModel } from '../context';
 import { percent, quantity } from '../format';
 import type { OpenRun } from '../model';
-import { Card } from '../parts/small';
+import { Card } from '../parts/elements';
 import type { OwnList } from './examples';
 
 /** The kinds of examples that a person can add, in the words of the page. */

@@ -1,22 +1,19 @@
 /** Compare runs: accuracy, loss, duration and results by class, and the settings that differ. */
 import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { modelCurve, type XAxis } from '../../runs/curves';
 import { changes, type ClassChange, formatPoints, pointsGained } from '../../runs/details';
-import { duration, formatSeconds } from '../../runs/durations';
-import { modelCurve, type XAxis } from '../../runs/model_curve';
-import { median, roundSeconds } from '../../runs/round_explanation';
-import { bestRound } from '../../runs/best_round';
-import { accuracyByRound, latestAccuracy, type RunView } from '../../runs/run_view';
+import { accuracyByRound, bestRound, latestAccuracy, type RunView } from '../../runs/run_view';
 import { differences, settingsOf, shortDigest } from '../../runs/settings_table';
+import { duration, formatSeconds, median, roundSeconds } from '../../runs/timing';
 import { runStartOf, useDetails, useModel } from '../context';
-import { isMissing, type OpenRun } from '../model';
-import { MAX_CLASSES } from '../parts/classes';
-import { AxisChoice } from '../parts/choice';
-import { type Curve, LineChart } from '../parts/line_chart';
-import { useFirstRows } from '../parts/more_rows';
-import { Card, Heading, Link } from '../parts/small';
 import { percent, roundName, toDecimals } from '../format';
 import { capital, metricOf, sharedName, sharedText } from '../metric';
+import { isMissing, type OpenRun } from '../model';
+import { AxisChoice, type Curve, LineChart } from '../parts/charts';
+import { MAX_CLASSES } from '../parts/classes';
+import { Card, Heading, Link } from '../parts/elements';
+import { useFirstRows } from '../parts/tables';
 
 /** Maximum number of runs in a comparison, because there are six curve colours that are easy to distinguish. */
 export const MAX_RUNS = 6;

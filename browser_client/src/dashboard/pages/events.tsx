@@ -1,16 +1,16 @@
 /** The events of a run with a filter. An opened event shows its cause, its effects, its objects and its JSON. */
 import type { JSX } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { type Entry, search } from '../../runs/entry';
+import { type Entry, idsOf, search } from '../../runs/entry';
 import type { Playback } from '../../runs/playback';
 import type { Ref } from '../../schemas/generated/protocol';
 import { messageOf } from '../../training/engine';
 import { useModel, useRunName, useSections } from '../context';
-import { byteSize, exactTime, quantity } from '../format';
+import { byteSize, clockTime, endReason, exactTime, quantity } from '../format';
+import { scoreText } from '../metric';
 import type { OpenRun } from '../model';
-import { EventList, EventRow, toneOf } from '../parts/event_list';
-import { LongList } from '../parts/long_list';
-import { Card, Heading, Link } from '../parts/small';
+import { Card, ExternalText, Heading, Link } from '../parts/elements';
+import { LongList } from '../parts/tables';
 import { hrefOf } from '../route';
 
 /** Height of an event in the lists, in pixels. */
@@ -237,5 +237,72 @@ function objectText(bytes: Uint8Array): string {
   } catch {
     const hex = [...bytes.subarray(0, 256)].map((byte) => byte.toString(16).padStart(2, '0')).join(' ');
     return `${hex}${bytes.length > 256 ? ` … ${byteSize(bytes.length)} in total` : ''}`;
+  }
+}
+
+export function EventList({ run, entries }: { run: string; entries: readonly Entry[] }): JSX.Element {
+  return (
+    <ol class="events">
+      {entries.map((entry) => (
+        <li key={entry.sequence}>
+          <EventRow run={run} entry={entry} />
+        </li>
+      ))}
+    </ol>
+  );
+}
+
+export function EventRow(props: {
+  run: string;
+  entry: Entry;
+  filter?: string;
+  /** Sequence of the event whose details are open. */
+  opened?: number | null;
+}): JSX.Element {
+  const { run, entry, filter = '', opened = null } = props;
+  return (
+    <Link
+      to={{ view: 'events', run, filter, sequence: entry.sequence }}
+      class="event"
+      {...(opened === entry.sequence ? { 'aria-current': 'page' as const } : {})}
+    >
+      <time>{clockTime(entry.time)}</time>
+      <b data-tone={toneOf(entry)}>{entry.type}</b>
+      <span>
+        <ExternalText>{summaryOf(entry)}</ExternalText>
+      </span>
+    </Link>
+  );
+}
+
+export function toneOf({ type, event }: Entry): 'loss' | 'gain' | undefined {
+  if (event?.type === 'fedbus.run.finished') return event.data.status === 'completed' ? 'gain' : 'loss';
+  return /rejected|failed/.test(type) ? 'loss' : /published|evaluated/.test(type) ? 'gain' : undefined;
+}
+
+/** Summarise the event's data. Types without a summary of their own show only the round and user. */
+export function summaryOf(entry: Entry): string {
+  const { event } = entry;
+  const { round, user } = idsOf(entry);
+  const where = [round === undefined ? '' : `round ${round}`, user ?? ''].filter((part) => part !== '').join(', ');
+  switch (event?.type) {
+    case 'fedbus.run.started':
+      return `${event.data.users} users, ${event.data.config.rounds} rounds`;
+    case 'fedbus.update.submitted':
+      return `${where} by ${event.data.client}`;
+    case 'fedbus.update.rejected':
+      return `${where}: ${event.data.reason} [${event.data.code}]`;
+    case 'fedbus.round.planned':
+      return `${where}: ${event.data.users} tasks, quorum ${event.data.quorum}`;
+    case 'fedbus.round.closed':
+    case 'fedbus.round.failed':
+    case 'fedbus.evaluation.failed':
+      return `${where}: ${endReason(event.data.reason)}`;
+    case 'fedbus.model.evaluated':
+      return `${where}: ${scoreText(event.data.updated)}`;
+    case 'fedbus.run.finished':
+      return event.data.reason === '' ? event.data.status : `${event.data.status}: ${event.data.reason}`;
+    default:
+      return where;
   }
 }

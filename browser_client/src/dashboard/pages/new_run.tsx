@@ -3,12 +3,10 @@ import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
 import { GatewayError } from '../../gateway/api';
 import { type Checked, flag, list, literal, named, optional, parseJson, record, text } from '../../schemas/checks';
-import { useModel } from '../context';
-import { startLoading } from '../loadable';
-import { ChooseData } from '../parts/choose_data';
-import { OwnData } from '../parts/own_data';
-import { Card, Heading } from '../parts/small';
-import { usePreparedData } from '../prepared_data';
+import { startLoading, useModel } from '../context';
+import { ChooseData } from '../data/choose_data';
+import { OwnData, usePreparedData } from '../data/preparation';
+import { Card, Heading } from '../parts/elements';
 
 const field = record({
   name: text(),

@@ -4,11 +4,9 @@ import { useEffect, useState } from 'preact/hooks';
 import { openRuns } from '../../gateway/api';
 import { useManifest, useModel, useTableOrigin } from '../context';
 import type { OpenRun } from '../model';
-import { OwnImages } from '../own/images';
-import { OwnRows } from '../own/rows';
-import { OwnTexts } from '../own/texts';
+import { OwnImages, OwnRows, OwnTexts } from '../own/sources';
 import type { Noun } from '../own/training';
-import { Card, Heading, Link } from '../parts/small';
+import { Card, Heading, Link } from '../parts/elements';
 
 export function OwnPage(): JSX.Element {
   const model = useModel();

@@ -1,26 +1,38 @@
 /** One run: the quality of its model, the progress of the current round, and its clients. */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
-import { duration, formatSeconds } from '../../runs/durations';
-import { about, timeLeft } from '../../runs/pace';
-import { median, roundSeconds } from '../../runs/round_explanation';
 import { rejectedTasks, type RoundView } from '../../runs/round_view';
-import { bestRound } from '../../runs/best_round';
-import { accuracyByRound, currentRound, latestScore, ownAccuracyByRound, type RunView } from '../../runs/run_view';
+import {
+  accuracyByRound,
+  bestRound,
+  currentRound,
+  latestScore,
+  ownAccuracyByRound,
+  type RunView,
+} from '../../runs/run_view';
+import { about, duration, formatSeconds, median, roundSeconds, timeLeft } from '../../runs/timing';
 import { runStartOf, useDetails, useModel, useRunName, useSections } from '../context';
+import {
+  currentTask,
+  endReason,
+  NONE,
+  quantity,
+  roundName,
+  runTime,
+  statusText,
+  toDecimals,
+  userCells,
+} from '../format';
+import { capital, errorText, type Metric as ShownMetric, metricOf, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
-import { Classes } from '../parts/classes';
-import { Clients } from '../parts/clients';
-import { Confusion } from '../parts/confusion';
-import { EventList } from '../parts/event_list';
-import { Curves } from '../parts/curves';
-import { Bar, Card, Chip, ExternalText, Heading, Link, Metric } from '../parts/small';
-import { useFirstRows } from '../parts/more_rows';
+import { Curves } from '../parts/charts';
+import { Classes, Confusion } from '../parts/classes';
+import { Bar, Card, Chip, ExternalText, Heading, Link, Metric } from '../parts/elements';
 import { ManageRun } from '../parts/manage_run';
+import { useFirstRows } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import { UserResults } from '../parts/user_results';
-import { endReason, quantity, roundName, runTime, statusText, toDecimals, userCells } from '../format';
-import { capital, errorText, type Metric as ShownMetric, metricOf, thingsOf } from '../metric';
+import { EventList } from './events';
 
 /** Number of events on the card “Latest events”. */
 const LATEST_EVENTS = 8;
@@ -391,5 +403,72 @@ function RoundRow(props: {
         </b>
       </td>
     </tr>
+  );
+}
+
+/** Number of clients to show at first. */
+const MAX_CLIENTS = 100;
+
+/**
+ * The clients that took part in a run and, until it ends, all that are connected to the gateway: their training engine,
+ * updates, speed and current tasks.
+ */
+function Clients({ view }: { view: RunView }): JSX.Element {
+  const connected = new Map(useModel().clients?.map((line) => [line.client, line]));
+  const names = new Set([...view.clients.keys(), ...(view.finished_at === null ? connected.keys() : [])]);
+  const rows = [...names].sort().map((name) => ({ name, seen: view.clients.get(name), line: connected.get(name) }));
+  const [shown, more] = useFirstRows(rows, MAX_CLIENTS, 'clients');
+  return (
+    <Card title="Clients" id="clients" aside={<span class="soft">{rows.length}</span>}>
+      {rows.length === 0 ? (
+        <p class="lead">
+          {view.finished_at !== null ? (
+            'No client submitted an update in this run.'
+          ) : view.simulated !== null ? (
+            'No simulated client has submitted an update yet.'
+          ) : (
+            <>
+              There are no clients yet. <a href="#/train">Train in this tab</a>, or start a client in a terminal:{' '}
+              <code>fedbus client --native 1</code>
+            </>
+          )}
+        </p>
+      ) : (
+        <div class="scroll tall" role="group" tabIndex={0} aria-label="Clients">
+          <table>
+            <thead>
+              <tr>
+                <th scope="col">Client</th>
+                <th scope="col">Updates</th>
+                <th scope="col" title="Training examples per second of training time, including augmented copies">
+                  Examples/s
+                </th>
+                <th scope="col">Current tasks</th>
+              </tr>
+            </thead>
+            <tbody>
+              {shown.map(({ name, seen, line }) => (
+                <tr key={name}>
+                  <th scope="row">
+                    <ExternalText>{name}</ExternalText>
+                    <small>
+                      <ExternalText>{seen?.engine || line?.engine || 'connected'}</ExternalText>
+                    </small>
+                  </th>
+                  <td>{seen?.updates ?? 0}</td>
+                  <td>
+                    {seen !== undefined && seen.train_s > 0 ? toDecimals(seen.trained_images / seen.train_s, 0) : NONE}
+                  </td>
+                  <td>
+                    {(seen && currentTask(view, seen)) || (line === undefined ? NONE : quantity(line.leases, 'tasks'))}
+                  </td>
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+      {more}
+    </Card>
   );
 }

@@ -2,14 +2,13 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { RunLine } from '../../gateway/api';
-import { duration } from '../../runs/durations';
+import { duration } from '../../runs/timing';
 import { useModel } from '../context';
-import { isMissing } from '../model';
-import { useFirstRows } from '../parts/more_rows';
-import { OpenFile } from '../parts/open_file';
-import { Bar, Card, Chip, Heading, Link } from '../parts/small';
 import { quantity, roundName } from '../format';
 import { capital, metricOf, sharedName } from '../metric';
+import { isMissing } from '../model';
+import { Bar, Card, Chip, FileButton, Heading, Link } from '../parts/elements';
+import { useFirstRows } from '../parts/tables';
 import { MAX_RUNS } from './compare';
 
 /** Number of runs to show at first, the latest ones. */
@@ -157,6 +156,20 @@ function NoRuns(): JSX.Element {
       <p class="lead">
         In a terminal: <code>fedbus run start --start-round</code>
       </p>
+    </Card>
+  );
+}
+
+/** Open recordings from this device. They are not uploaded. */
+function OpenFile(): JSX.Element {
+  const model = useModel();
+  return (
+    <Card title="Open a recording" class="drop">
+      <p class="lead">
+        Drop a recording anywhere on the dashboard to view its run. <code>fedbus record</code> and{' '}
+        <code>fedbus demo</code> write such files. The file is not uploaded.
+      </p>
+      <FileButton label="Choose a file" accept=".jsonl,.gz" onChoose={(files) => void model.openFiles(files)} />
     </Card>
   );
 }

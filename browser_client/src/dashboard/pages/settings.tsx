@@ -3,8 +3,8 @@ import type { JSX } from 'preact';
 import { meaningOf, settingsOf } from '../../runs/settings_table';
 import { runStartOf, useModel, useRunName } from '../context';
 import type { OpenRun } from '../model';
-import { Card, Heading, Link } from '../parts/small';
-import { Sources } from '../parts/sources';
+import { Card, Heading, Link } from '../parts/elements';
+import { Sources } from '../data/choose_data';
 
 export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();

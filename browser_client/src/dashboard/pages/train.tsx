@@ -1,18 +1,18 @@
 /** Train in this tab: start and pause it, watch its current task, and see which data it sends. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { openRuns } from '../../gateway/api';
+import { encode } from 'uqr';
+import { GatewayError, openRuns } from '../../gateway/api';
 import type { ActiveTask, ClientView } from '../../gateway/client';
+import { type Checked, integer, record, text } from '../../schemas/checks';
 import type { Participation } from '../../tab/participation';
 import { rememberTraining } from '../../tab/settings';
 import { messageOf } from '../../training/engine';
-import { describeClient } from '../client_text';
 import { useModel } from '../context';
 import { byteSize, percent, toDecimals } from '../format';
 import { metricOf } from '../metric';
-import { Gallery } from '../parts/example';
-import { Invitation } from '../parts/invitation';
-import { Bar, Card, Chip, Heading, Link, Metric } from '../parts/small';
+import { Bar, Card, Chip, Heading, Link, Metric } from '../parts/elements';
+import { Gallery } from '../parts/gallery';
 
 export function TrainPage(): JSX.Element {
   const model = useModel();
@@ -192,5 +192,94 @@ function TrainingSetup({ participation }: { participation: Participation }): JSX
         </tbody>
       </table>
     </Card>
+  );
+}
+
+/** Describe what the client is doing. `isIdle` means that there is no active run. */
+export function describeClient(view: ClientView, isIdle: boolean): string {
+  const { current, running, connection, download, speedReason } = view;
+  const isLast = current !== null && !running;
+  if (isLast) return `${activityOf(current, download)} Then the tab pauses.`;
+  if (current !== null || download !== null) return activityOf(current, download);
+  if (!running) return 'Paused. The tab takes no new tasks.';
+  if (speedReason === '') return 'Loading the training engine and measuring its speed.';
+  if (connection !== 'open') return 'Connecting to the gateway.';
+  return isIdle ? 'There is no active run. The tab trains as soon as the next one starts.' : 'Waiting for a task.';
+}
+
+function activityOf(task: ActiveTask | null, download: ClientView['download']): string {
+  if (download !== null) return `Downloading: ${byteSize(download.loaded)} of ${byteSize(download.size)}.`;
+  if (task === null) return '';
+  if (task.exhibit === null) return `Downloading the task of ${task.task.user}.`;
+  const { hasClasses } = metricOf(task.kind);
+  if (task.progress === null) return hasClasses ? 'Predicting the classes.' : 'Estimating the labels.';
+  // An estimated quantity is neither right nor wrong.
+  if (!hasClasses) return 'Training on all examples.';
+  const { mismatched_images, images_seen } = task.progress;
+  const misclassified = `${mismatched_images} of ${images_seen} ${task.exhibit.type}`;
+  if (task.select === 'all') return `Training on all examples. The model misclassified ${misclassified}.`;
+  return `Training on the ${misclassified} that the model misclassified.`;
+}
+
+const invitation = record({ url: text(), hours: integer(1), clients: integer(1) });
+
+/** Invite other devices with a QR code, which contains a temporary training token. */
+function Invitation(): JSX.Element {
+  const model = useModel();
+  const [created, setCreated] = useState<Checked<typeof invitation> | null>(null);
+  const [problem, setProblem] = useState('');
+  const invite = async (): Promise<void> => {
+    setProblem('');
+    try {
+      setCreated(
+        await model.callGateway((api) =>
+          api.order('invitations', { address: location.origin + location.pathname }, invitation),
+        ),
+      );
+    } catch (error) {
+      if (!(error instanceof GatewayError)) throw error;
+      setProblem(error.message);
+    }
+  };
+  return (
+    <Card title="Invite other devices" id="invite">
+      {created === null ? (
+        <>
+          <p class="lead">
+            Create a link that lets other devices train. Open it on a phone, or send it to other people. Anyone with the
+            link can watch all runs and download the examples of the simulated users. It does not allow starting or
+            ending runs.
+          </p>
+          <button type="button" class="quiet" onClick={() => void invite()}>
+            Show a QR code
+          </button>
+        </>
+      ) : (
+        <>
+          <QrCode text={created.url} />
+          <p class="lead">
+            For up to {created.clients} devices, valid for {created.hours} hours.{' '}
+            <a href={created.url}>Open the link</a>
+          </p>
+        </>
+      )}
+      {problem !== '' && (
+        <p class="problem" role="alert">
+          {problem}
+        </p>
+      )}
+    </Card>
+  );
+}
+
+/** Draw dark on light even in the dark colour scheme, because cameras expect that. */
+function QrCode({ text: shown }: { text: string }): JSX.Element {
+  const { data, size } = encode(shown, { border: 2 });
+  const path = data.flatMap((row, y) => row.flatMap((dark, x) => (dark ? [`M${x} ${y}h1v1h-1z`] : []))).join('');
+  return (
+    <svg class="qr" viewBox={`0 0 ${size} ${size}`} role="img" aria-label="QR code of the link">
+      <rect width={size} height={size} fill="#fff" />
+      <path d={path} fill="#000" />
+    </svg>
   );
 }

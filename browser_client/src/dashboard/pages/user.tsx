@@ -1,13 +1,12 @@
 /** One user's task in one round: its examples, the model's predictions, and the training on them. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { formatSeconds } from '../../runs/durations';
+import { lossCurve } from '../../runs/curves';
 import { type Entry, fullData, idsOf } from '../../runs/entry';
-import { lossCurve } from '../../runs/loss_curve';
-import { computationStart, median } from '../../runs/round_explanation';
 import { isCounted, type RoundView, type TaskView } from '../../runs/round_view';
 import type { RunView } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
+import { computationStart, formatSeconds, median } from '../../runs/timing';
 import { parseJson } from '../../schemas/checks';
 import { TOKENIZER } from '../../schemas/generated/constants';
 import { UpdateSubmitted } from '../../schemas/generated/events';
@@ -20,11 +19,10 @@ import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections }
 import { ageOf, byteSize, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
 import { metricOf } from '../metric';
 import type { OpenRun } from '../model';
-import { EventList } from '../parts/event_list';
-import { classNameOf, Gallery } from '../parts/example';
-import { ImageCanvas } from '../parts/image_canvas';
-import { LineChart } from '../parts/line_chart';
-import { Card, Chip, ExternalText, Heading, Link, Metric } from '../parts/small';
+import { LineChart } from '../parts/charts';
+import { Card, Chip, ExternalText, Heading, Link, Metric } from '../parts/elements';
+import { classNameOf, Gallery, ImageCanvas } from '../parts/gallery';
+import { EventList } from './events';
 
 /** Smallest number of losses that a chart shows. */
 const MIN_POINTS = 3;

@@ -1,22 +1,26 @@
-/** Accuracy by class: a ring marks the base model, a dot the latest model, and a line connects them. */
-import type { JSX } from 'preact';
+/**
+ * Results by class, of the base model and the latest model: accuracies and confusion matrix. Of many classes, only the
+ * most frequent are shown.
+ */
+import type { ComponentChildren, JSX } from 'preact';
+import { useState } from 'preact/hooks';
 import {
   changes,
   type ClassChange,
   type ClassResults,
+  formatPoints,
   majorityBaseline,
   mostFrequent,
   pointsGained,
 } from '../../runs/details';
 import { percent } from '../format';
-import { AccuracyRow } from './accuracy_row';
-import { Card, ExternalText } from './small';
+import { Card, Choice, ExternalText } from './elements';
 
 /** Maximum number of classes in a table or confusion matrix. More would make it too long. */
 export const MAX_CLASSES = 24;
 /** With more classes than this, this card and the confusion matrix take the whole width instead of half of it. */
 const MAX_HALF_WIDTH = 14;
-export const widthFor = (classes: number): string => (classes > MAX_HALF_WIDTH ? 'whole' : '');
+const widthFor = (classes: number): string => (classes > MAX_HALF_WIDTH ? 'whole' : '');
 
 export function Classes({ details }: { details: ClassResults }): JSX.Element {
   const all = changes(details);
@@ -67,5 +71,125 @@ function ClassRow({ change }: { change: ClassChange }): JSX.Element {
     <AccuracyRow before={base} after={final} title={detail} detail={` of ${detail}`}>
       <ExternalText>{name}</ExternalText>
     </AccuracyRow>
+  );
+}
+
+interface AccuracyRowProps {
+  /** Accuracy as a fraction of 1. */
+  before: number;
+  after: number;
+  /** Text that explains the name when the pointer is on it. */
+  title: string;
+  /** End of the text that explains the picture. */
+  detail?: string;
+  /** The name of the row. */
+  children: ComponentChildren;
+}
+
+/** A row of a table with an accuracy before and after a run: a ring and a dot, and a line that connects them. */
+export function AccuracyRow({ before, after, title, detail = '', children }: AccuracyRowProps): JSX.Element {
+  const tone = after === before ? undefined : after > before ? 'gain' : 'loss';
+  const [left, right] = [100 * Math.min(before, after), 100 * Math.max(before, after)];
+  return (
+    <tr>
+      <th scope="row" title={title}>
+        {children}
+      </th>
+      <td>
+        <span class="unseen">
+          {percent(before)} to {percent(after)}
+        </span>
+        <div
+          class="dumbbell"
+          data-tone={tone}
+          aria-hidden="true"
+          title={`${percent(before, 1)} to ${percent(after, 1)}${detail}`}
+        >
+          <i class="between" style={{ left: `${left}%`, width: `${right - left}%` }} />
+          <i class="before" style={{ left: `${100 * before}%` }} />
+          <i class="after" style={{ left: `${100 * after}%` }} />
+        </div>
+      </td>
+      <td data-tone={tone}>{formatPoints(100 * (after - before))}</td>
+    </tr>
+  );
+}
+
+/** The confusion matrix of the base model or the latest model. For a quantity, the classes are ranges of it. */
+export function Confusion({ details, hasClasses }: { details: ClassResults; hasClasses: boolean }): JSX.Element {
+  const [model, setModel] = useState<'base' | 'updated'>('updated');
+  const shown = mostFrequent(changes(details), MAX_CLASSES);
+  const rows = details[model].confusion;
+  const title = hasClasses ? 'Confusion matrix' : 'True and estimated values';
+  return (
+    <Card
+      title={title}
+      id="confusion"
+      class={widthFor(shown.length)}
+      aside={
+        <Choice
+          label="Model"
+          options={{ base: 'Base model', updated: 'Latest model' }}
+          chosen={model}
+          onChoose={setModel}
+        />
+      }
+    >
+      <p class="lead">
+        {hasClasses
+          ? 'Each row is a true class, each column a predicted class.'
+          : 'Each row is a range of true values, each column a range of estimates.'}{' '}
+        Numbers are percentages of the row's held-out examples.
+      </p>
+      <div class="scroll" role="group" tabIndex={0} aria-label={title}>
+        <table class="confusion">
+          <thead>
+            <tr>
+              <td />
+              {shown.map(({ index, name }) => (
+                <th scope="col" key={index}>
+                  <span>{name}</span>
+                </th>
+              ))}
+            </tr>
+          </thead>
+          <tbody>
+            {shown.map((row) => (
+              <ConfusionRow key={row.index} row={row} columns={shown} counts={rows[row.index] ?? []} />
+            ))}
+          </tbody>
+        </table>
+      </div>
+    </Card>
+  );
+}
+
+function ConfusionRow({
+  row,
+  columns,
+  counts,
+}: {
+  row: ClassChange;
+  columns: readonly ClassChange[];
+  counts: readonly number[];
+}): JSX.Element {
+  return (
+    <tr>
+      <th scope="row">{row.name}</th>
+      {columns.map(({ index, name }) => {
+        const share = (counts[index] ?? 0) / Math.max(1, row.examples);
+        const kind = index === row.index ? 'right' : 'wrong';
+        return (
+          <td
+            key={index}
+            data-kind={kind}
+            style={{ '--share': share.toFixed(3) }}
+            title={`${row.name} predicted as ${name}: ${counts[index] ?? 0} of ${row.examples}`}
+          >
+            {share >= 0.005 ? Math.round(100 * share) : ''}
+          </td>
+        );
+      })}
+    </tr>
   );
 }

@@ -8,8 +8,8 @@ import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/gene
 import { useLoaded, useRunName } from '../context';
 import { percent, quantity, signedPoints } from '../format';
 import type { OpenRun } from '../model';
-import { AccuracyRow } from './accuracy_row';
-import { Card, ExternalText, Link } from './small';
+import { AccuracyRow } from './classes';
+import { Card, ExternalText, Link } from './elements';
 
 const MEASURED_ON: Readonly<Record<UserSummary['measured_on'], string>> = {
   'held-back': 'the examples that the run held back from each user',

@@ -4,8 +4,7 @@ import { ORT_TRAINING } from '../../schemas/generated/constants';
 import type { Manifest } from '../../schemas/generated/manifest';
 import { type Engine, EngineError, type EngineFiles, type EngineMaker } from '../engine';
 import { withLearningRate } from '../learning_rate';
-import { inputShape } from '../manifest';
-import { forwardBatch } from '../memory';
+import { forwardBatch, inputShape } from '../manifest';
 import { loadBinary, wasmLabel } from '../ort_binary';
 import { measureGflops } from '../speed';
 

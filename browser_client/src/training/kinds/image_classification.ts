@@ -6,9 +6,7 @@ import { CheckError } from '../../schemas/checks';
 import { FROM_IMAGES } from '../../schemas/generated/constants';
 import type { Task, TaskSpec } from '../../schemas/generated/protocol';
 import { augment } from '../augment';
-import { crc32 } from '../crc32';
 import type { Batch, OpenKind } from '../kind';
-import { pixelTable, toPixelValues } from '../pixels';
 import { type Images, readImages, sliceImages } from '../safetensors';
 import { argmax, plainBatches, predictBatchSize } from '../selection';
 
@@ -82,4 +80,43 @@ function copiesOf(images: Images, index: number, { seed }: Task, spec: TaskSpec)
       : augment(images, index, augmentations, seed, augmentation);
   // The first image is the original.
   return sliceImages(batch, 1, batch.count);
+}
+
+/**
+ * Return 256 values for each channel: (u/255 - mean) / std in float64, rounded once to float32. They are identical to
+ * those of Python (tests/vectors/pixels.json).
+ */
+export function pixelTable(mean: readonly number[], std: readonly number[]): Float32Array[] {
+  return mean.map((m, channel) => Float32Array.from({ length: 256 }, (_, u) => (u / 255 - m) / std[channel]!));
+}
+
+/** Convert images [count, height, width, channels] to pixel values [count, channels, height, width]. */
+export function toPixelValues(images: Images, table: readonly Float32Array[]): Float32Array<ArrayBuffer> {
+  const { count, height, width, channels, data } = images;
+  const plane = height * width;
+  const out = new Float32Array(count * channels * plane);
+  for (let image = 0; image < count; image++) {
+    for (let channel = 0; channel < channels; channel++) {
+      const values = table[channel]!;
+      const to = (image * channels + channel) * plane;
+      const from = image * plane * channels + channel;
+      for (let pixel = 0; pixel < plane; pixel++) out[to + pixel] = values[data[from + pixel * channels]!]!;
+    }
+  }
+  return out;
+}
+
+/** The reversed polynomial of CRC-32. */
+const POLYNOMIAL = 0xedb88320;
+const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
+  let rest = byte;
+  for (let bit = 0; bit < 8; bit++) rest = (rest & 1) === 0 ? rest >>> 1 : (rest >>> 1) ^ POLYNOMIAL;
+  return rest;
+});
+
+/** Return the checksum CRC-32 of IEEE 802.3 as an unsigned number, as zlib does. */
+export function crc32(bytes: Uint8Array): number {
+  let rest = 0xffffffff;
+  for (const byte of bytes) rest = TABLE[(rest ^ byte) & 255]! ^ (rest >>> 8);
+  return (rest ^ 0xffffffff) >>> 0;
 }

@@ -1,11 +1,10 @@
 import { describe, expect, test } from 'vitest';
-import { sha256Hex } from '../../../src/objects/digest';
+import { sha256Hex } from '../../../src/objects/store';
 import { parseJson } from '../../../src/schemas/checks';
 import { type AugmentationSpec, type Task, TaskSpec } from '../../../src/schemas/generated/protocol';
 import { augment } from '../../../src/training/augment';
-import { crc32 } from '../../../src/training/crc32';
 import { kindOf } from '../../../src/training/kind';
-import { pixelTable, toPixelValues } from '../../../src/training/pixels';
+import { crc32, pixelTable, toPixelValues } from '../../../src/training/kinds/image_classification';
 import { imageAt, type Images } from '../../../src/training/safetensors';
 import { pattern, shardOf, vectors } from '../../vectors';
 

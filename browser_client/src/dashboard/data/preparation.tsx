@@ -1,14 +1,14 @@
 /** Uploaded data in the form for a new run: progress, questions, what was understood, and corrections. */
 import type { JSX } from 'preact';
-import type { DataState } from '../../gateway/data';
-import { type DataSummary, SMALL } from '../../schemas/generated/uploads';
-import { useModel } from '../context';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { DataSummary, SMALL } from '../../schemas/generated/uploads';
+import { messageOf } from '../../training/engine';
+import { isLost, useModel } from '../context';
 import { quantity } from '../format';
-import type { PreparedData } from '../prepared_data';
-import { withColumn } from '../read_options';
-import { Columns, DataOptions } from './data_options';
-import { Bar, Card, ExternalText } from './small';
-import { Examples, Figures, Labels, Notes } from './understood_data';
+import { Bar, Card, ExternalText } from '../parts/elements';
+import { Columns, DataOptions, withColumn } from './options';
+import { Examples, Figures, Labels, Notes } from './summary';
+import { type DataState, dataState, type Options } from './upload';
 
 /** Options whose problems are no questions about the data. */
 const CHOICES = ['model', 'labeller'];
@@ -136,4 +136,92 @@ function ModelCard(props: {
       </button>
     </Card>
   );
+}
+
+/** Milliseconds between requests for the progress of a preparation. */
+const POLL_MS = 400;
+/** Milliseconds until the next request if the gateway cannot be reached. */
+const RETRY_MS = 3_000;
+
+export interface PreparedData {
+  /** Null until the gateway has answered. */
+  readonly state: DataState | null;
+  /** Null until the data are prepared. While they are prepared again, this is the earlier summary. */
+  readonly summary: DataSummary | null;
+  /** Why the gateway did not answer, such as that the data were deleted. */
+  readonly problem: string;
+  /** Prepare the data again with these options. */
+  readonly prepare: (options: Options) => void;
+}
+
+/** Load the state of the data with this id, and load it again while the gateway is preparing them. */
+export function usePreparedData(id: string): PreparedData {
+  const { api, dataUpload } = useModel();
+  const [state, setState] = useState<DataState | null>(null);
+  const [summary, setSummary] = useState<DataSummary | null>(null);
+  const [problem, setProblem] = useState('');
+  /** Changes with each preparation, which starts the effect below again. */
+  const [attempt, setAttempt] = useState(0);
+  const wasResumed = useRef(false);
+  /** Number of calls of `prepare`. */
+  const orders = useRef(0);
+  const isSending = dataUpload.id === id && dataUpload.isSending;
+
+  const prepare = (options: Options): void => {
+    orders.current += 1;
+    // Show the new options at once, so that the next change starts from them.
+    const now = { options, phase: 'waiting', is_prepared: false, problem: null, model: null } as const;
+    setState((before) => before && { ...before, ...now });
+    api!.order(`data/${id}/prepare`, { options }, dataState).then(
+      (next) => {
+        setState(next);
+        setAttempt((count) => count + 1);
+      },
+      (error: unknown) => {
+        setProblem(messageOf(error));
+        // Load the gateway's state as soon as it can be reached.
+        if (isLost(error)) setAttempt((count) => count + 1);
+      },
+    );
+  };
+
+  useEffect(() => {
+    if (id === '' || api === null || isSending) return undefined;
+    let isCurrent = true;
+    let timer = 0;
+    let isSummaryLoaded = false;
+    const load = async (): Promise<void> => {
+      const ordered = orders.current;
+      const next = await api.get(`data/${id}`, dataState);
+      const found = next.is_prepared && !isSummaryLoaded ? await api.get(`data/${id}/summary`, DataSummary) : null;
+      // An answer with the options before the latest change would undo it.
+      if (!isCurrent || ordered !== orders.current) return;
+      setState(next);
+      setProblem('');
+      if (found !== null) {
+        setSummary(found);
+        isSummaryLoaded = true;
+      }
+      const wasInterrupted = next.phase === 'over' && next.model === null && next.problem === null;
+      if (next.phase === 'waiting' || next.phase === 'preparing') timer = window.setTimeout(run, POLL_MS);
+      else if (wasInterrupted && !wasResumed.current) {
+        // The gateway was restarted during the preparation.
+        wasResumed.current = true;
+        prepare(next.options);
+      }
+    };
+    const run = (): void => {
+      load().catch((error: unknown) => {
+        if (!isCurrent) return;
+        setProblem(messageOf(error));
+        if (isLost(error)) timer = window.setTimeout(run, RETRY_MS);
+      });
+    };
+    run();
+    return () => {
+      isCurrent = false;
+      clearTimeout(timer);
+    };
+  }, [id, attempt, isSending]);
+  return { state, summary, problem, prepare };
 }

@@ -1,4 +1,17 @@
-/** Retries requests, so that a short outage of the gateway does not leave the page without a file that it needs. */
+/**
+ * Sends requests to the gateway with a token, and repeats them, so that a short outage does not leave the page without
+ * a file that it needs.
+ */
+
+/** Return a `fetch` that sends the token, which gives access to the gateway. An empty token is not sent. */
+export function authorizedFetch(token: string): typeof fetch {
+  if (token === '') return (...args) => fetch(...args);
+  return (input, init) => {
+    const headers = new Headers(init?.headers);
+    headers.set('authorization', `Bearer ${token}`);
+    return fetch(input, { ...init, headers });
+  };
+}
 
 /** Retries after a first failure. Their delays add up to 16 seconds. */
 export const MAX_RETRIES = 6;

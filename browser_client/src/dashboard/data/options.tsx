@@ -1,6 +1,12 @@
-/** The options to correct how uploaded data are read. */
-import type { Options } from '../gateway/data';
-import { type DataSummary, NOT_WANTED, SMALL } from '../schemas/generated/uploads';
+/**
+ * The options with which a person corrects how uploaded data are read. A question of the gateway appears at the option
+ * that answers it.
+ */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { type DataProblem, type DataSummary, NOT_WANTED, SMALL } from '../../schemas/generated/uploads';
+import { Card, ExternalText } from '../parts/elements';
+import type { Options } from './upload';
 
 export interface OptionField {
   /** Name of the option in the gateway. */
@@ -187,4 +193,161 @@ export function withColumn(options: Options, summary: DataSummary, column: strin
   }
   const next = isUsed ? left.filter((name) => name !== column) : [...left, column];
   return next.length === 0 ? others : { ...others, without: next };
+}
+
+/** Value of the choice to type another value. No option has it. */
+const OTHER = '…';
+
+export function DataOptions(props: {
+  summary: DataSummary | null;
+  problem: DataProblem | null;
+  options: Options;
+  onChange: (options: Options) => void;
+}): JSX.Element | null {
+  const { summary, problem, options, onChange } = props;
+  const question = problem !== null && problem.option !== '' ? problem : null;
+  const asked = question?.option.replaceAll('-', '_') ?? '';
+  const fields = asking(fieldsFor(summary), asked, question?.choices ?? []);
+  if (fields.length === 0) return null;
+  const option = (shown: OptionField): JSX.Element => (
+    <Option
+      key={shown.name}
+      field={shown}
+      question={shown.name === asked ? question : null}
+      value={String(options[shown.name] ?? shown.found)}
+      onChange={(value) => onChange(withOption(options, shown.name, value))}
+    />
+  );
+  const more = fields.filter(({ more }) => more);
+  return (
+    <>
+      <div class="fields">{fields.filter(({ more }) => !more).map(option)}</div>
+      {more.length > 0 && (
+        <details open={more.some(({ name }) => name === asked || options[name] !== undefined)}>
+          <summary>How the file is read</summary>
+          <div class="fields">{more.map(option)}</div>
+        </details>
+      )}
+    </>
+  );
+}
+
+function Option(props: {
+  field: OptionField;
+  question: DataProblem | null;
+  value: string;
+  onChange: (value: string) => void;
+}): JSX.Element {
+  const { field, question, value, onChange } = props;
+  const { other, choices } = field;
+  const [isTyping, setTyping] = useState(false);
+  const isOther = isTyping || (other !== undefined && value !== '' && !choices.some(([choice]) => choice === value));
+  const id = `option-${field.name}`;
+  const common = { id, 'aria-describedby': `about-${id}`, 'aria-invalid': question !== null };
+  return (
+    <div class="field">
+      <label for={id}>{field.label}</label>
+      {field.choices.length === 0 ? (
+        <TextOption {...common} value={value} onChange={onChange} />
+      ) : (
+        <select
+          {...common}
+          value={isOther ? OTHER : question === null ? value : ''}
+          onChange={(event) => {
+            const chosen = event.currentTarget.value;
+            setTyping(chosen === OTHER);
+            if (chosen !== OTHER) onChange(chosen);
+          }}
+        >
+          {question !== null && <option value="">Choose …</option>}
+          {field.choices.map(([choice, text]) => (
+            <option key={choice} value={choice}>
+              {text}
+            </option>
+          ))}
+          {other !== undefined && <option value={OTHER}>{other}</option>}
+        </select>
+      )}
+      {isOther && (
+        <TextOption
+          id={`${id}-name`}
+          aria-label={`${field.label}: name`}
+          value={isTyping ? '' : value}
+          onChange={onChange}
+        />
+      )}
+      <small id={`about-${id}`} data-tone={question === null ? undefined : 'loss'}>
+        {question === null ? field.help : <ExternalText>{question.message}</ExternalText>}
+      </small>
+    </div>
+  );
+}
+
+/** A text that takes effect when the person leaves the field or presses Enter. */
+function TextOption(props: {
+  id: string;
+  'aria-label'?: string;
+  value: string;
+  onChange: (value: string) => void;
+}): JSX.Element {
+  const { value, onChange, ...rest } = props;
+  const [text, setText] = useState(value);
+  return (
+    <input
+      {...rest}
+      type="text"
+      autocomplete="off"
+      value={text}
+      onInput={(event) => setText(event.currentTarget.value)}
+      onChange={() => onChange(text.trim())}
+    />
+  );
+}
+
+/** The columns of a table. A checkbox takes each into the model's input or leaves it out. */
+export function Columns(props: {
+  summary: DataSummary;
+  options: Options;
+  onToggle: (column: string, isUsed: boolean) => void;
+}): JSX.Element | null {
+  const { summary, options, onToggle } = props;
+  const used = usedColumns(options, summary);
+  if (summary.columns.length + summary.left_out.length === 0) return null;
+  const row = (name: string, type: string, content: string): JSX.Element => (
+    <tr key={name} data-used={used.includes(name)}>
+      <th scope="row">
+        <label>
+          <input
+            type="checkbox"
+            checked={used.includes(name)}
+            onChange={(event) => onToggle(name, event.currentTarget.checked)}
+          />{' '}
+          <ExternalText>{name}</ExternalText>
+        </label>
+      </th>
+      <td>{type}</td>
+      <td>
+        <ExternalText>{content}</ExternalText>
+      </td>
+    </tr>
+  );
+  return (
+    <Card title="Columns" id="columns">
+      <div class="scroll tall" role="group" tabIndex={0} aria-label="Columns">
+        <table class="inputs">
+          <thead>
+            <tr>
+              <th scope="col">Input of the model</th>
+              <th scope="col">Type</th>
+              <th scope="col">Content</th>
+            </tr>
+          </thead>
+          <tbody>
+            {summary.columns.map(({ name, type, content }) => row(name, type, content))}
+            {summary.left_out.map(({ name, reason }) => row(name, 'left out', reason))}
+          </tbody>
+        </table>
+      </div>
+    </Card>
+  );
 }

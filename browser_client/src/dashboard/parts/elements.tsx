@@ -1,4 +1,4 @@
-/** Small components that all views share. */
+/** The elements that all views are made of: headings, cards, figures, links, buttons and messages. */
 import type { ComponentChildren, JSX } from 'preact';
 import { hrefOf, type Route } from '../route';
 
@@ -107,3 +107,56 @@ export function Heading(props: {
 
 /** Text from events, clients or files. Its writing direction does not affect the text around it. */
 export const ExternalText = ({ children }: { children: string }): JSX.Element => <bdi>{children}</bdi>;
+
+interface ChoiceProps<T extends string> {
+  /** Name of the group for screen readers. */
+  readonly label: string;
+  /** The text of each button by its value. */
+  readonly options: Readonly<Record<T, string>>;
+  readonly chosen: T;
+  readonly onChoose: (value: T) => void;
+}
+
+/** A group of buttons, one of which is pressed. */
+export function Choice<T extends string>({ label, options, chosen, onChoose }: ChoiceProps<T>): JSX.Element {
+  return (
+    <div class="choice" role="group" aria-label={label}>
+      {(Object.keys(options) as T[]).map((value) => (
+        <button key={value} type="button" aria-pressed={value === chosen} onClick={() => onChoose(value)}>
+          {options[value]}
+        </button>
+      ))}
+    </div>
+  );
+}
+
+interface FileButtonProps {
+  readonly label: string;
+  readonly isFolder?: boolean;
+  /** The types of files that the browser's dialog offers. */
+  readonly accept?: string;
+  readonly onChoose: (files: readonly File[]) => void;
+}
+
+/** A button with which the person chooses files, or a folder, from this device. */
+export function FileButton({ label, isFolder = false, accept, onChoose }: FileButtonProps): JSX.Element {
+  const choose = (input: HTMLInputElement): void => {
+    const files = [...(input.files ?? [])];
+    // Otherwise the browser ignores the choice of the same file, which may have changed or been removed from the page.
+    input.value = '';
+    if (files.length > 0) onChoose(files);
+  };
+  return (
+    <label class="button quiet">
+      {label}
+      <input
+        type="file"
+        class="unseen"
+        multiple
+        {...(accept === undefined ? {} : { accept })}
+        {...(isFolder ? { webkitdirectory: true } : {})}
+        onChange={(event) => choose(event.currentTarget)}
+      />
+    </label>
+  );
+}

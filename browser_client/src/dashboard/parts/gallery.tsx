@@ -1,14 +1,14 @@
 /** A gallery of a user's examples, each with its label and the model's prediction. */
 import type { ComponentChildren, JSX } from 'preact';
-import { useMemo, useState } from 'preact/hooks';
+import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { Ref } from '../../schemas/generated/protocol';
 import { wordFor } from '../../schemas/tokens';
+import { parseTokenizer } from '../../texts/tokenizer';
 import type { Exhibit } from '../../training/kind';
-import { useTableOrigin } from '../context';
-import { type ReadableExhibit, useReadable } from '../readable';
+import { imageAt, type Images } from '../../training/safetensors';
+import { useLoaded, useModel, useTableOrigin } from '../context';
 import { shownColumns, type TableOrigin, UNKNOWN_ORIGIN } from '../units';
-import { ImageCanvas } from './image_canvas';
-import { ExternalText } from './small';
+import { ExternalText } from './elements';
 
 /** Examples shown at first. On a phone, more of them would push the rest of the view out of sight. */
 const SHOWN_FIRST: Readonly<Record<Exhibit['type'], number>> = {
@@ -162,4 +162,49 @@ const Prediction = ({ prediction }: Shown): JSX.Element => (
 export function classNameOf(classes: readonly string[], index: number, type: Exhibit['type']): string {
   const name = classes[index] ?? `class ${index}`;
   return type === 'windows' ? (wordFor(name) ?? JSON.stringify(name)) : name;
+}
+
+/**
+ * Largest tokenizer that is downloaded to show texts, in bytes. That of BERT has 0.5 MB. Those for many languages have up
+ * to 17 MB, which is much for a phone.
+ */
+const MAX_TOKENIZER_BYTES = 3_000_000;
+
+/** An exhibit without token ids. */
+type ReadableExhibit = Exclude<Exhibit, { readonly tokens: unknown }>;
+
+/**
+ * Return the examples of a run with texts in place of token ids. Without the words, a text is described by its length.
+ * `tokenizer` refers to the file `tokenizer.json` of the model, if it has one.
+ */
+function useReadable(run: string, tokenizer: Ref | null, exhibit: Exhibit): ReadableExhibit {
+  const model = useModel();
+  const isUseful = 'tokens' in exhibit && tokenizer !== null && tokenizer.size <= MAX_TOKENIZER_BYTES;
+  const { value: toText } = useLoaded(isUseful ? tokenizer.sha256 : null, async () => {
+    const bytes = await model.run(run).object(tokenizer!);
+    return bytes && { of: parseTokenizer(new TextDecoder().decode(bytes)) };
+  });
+  return useMemo(() => {
+    if (!('tokens' in exhibit)) return exhibit;
+    const describe = (ids: readonly number[]): string => `a text of ${ids.length.toLocaleString('en')} tokens`;
+    return { type: 'texts', texts: exhibit.tokens.map(toText?.of ?? describe) };
+  }, [exhibit, toText]);
+}
+
+/** Draw one image on a canvas of the same size, which the style sheet scales. */
+export function ImageCanvas({ images, index, label }: { images: Images; index: number; label: string }): JSX.Element {
+  const canvas = useRef<HTMLCanvasElement>(null);
+  const { width, height, channels } = images;
+  useEffect(() => {
+    const bitmap = new ImageData(width, height);
+    const pixels = imageAt(images, index);
+    for (let pixel = 0; pixel < width * height; pixel++) {
+      for (let channel = 0; channel < 3; channel++) {
+        bitmap.data[4 * pixel + channel] = pixels[pixel * channels + Math.min(channel, channels - 1)]!;
+      }
+      bitmap.data[4 * pixel + 3] = 255;
+    }
+    canvas.current!.getContext('2d')!.putImageData(bitmap, 0, 0);
+  }, [images, index]);
+  return <canvas ref={canvas} width={width} height={height} role="img" aria-label={label} />;
 }

@@ -1,7 +1,8 @@
-/** Curves of the models' quality, by round or by time. */
-import type { Score } from '../schemas/generated/events';
-import { secondsBetween } from './round_explanation';
+/** The points of curves: the quality of a run's models by round or by time, and the training loss of a task. */
+import { MAX_LOSSES } from '../schemas/generated/constants';
+import type { ReportedMetrics, Score } from '../schemas/generated/events';
 import { ownAccuracyByRound, type RunView } from './run_view';
+import { secondsBetween } from './timing';
 
 /** What a curve's x values are: rounds, or seconds since the start of the first round. */
 export type XAxis = 'round' | 'time';
@@ -34,4 +35,24 @@ function curveOf(view: RunView, axis: XAxis, valueOf: (round: number) => number 
     const value = valueOf(round);
     return x === null || value === null ? [] : [[x, value] as [number, number]];
   });
+}
+
+export interface LossCurve {
+  /** What the x values count. */
+  readonly unit: 'step' | 'progress in %';
+  readonly points: readonly (readonly [number, number])[];
+}
+
+/**
+ * Return the loss by step. Of long trainings, clients report only `MAX_LOSSES` evenly spread steps, and older clients
+ * the first and the last step. Their x values are percentages, because the number of steps is unknown.
+ */
+export function lossCurve(losses: ReportedMetrics['losses'], first: number | null, last: number | null): LossCurve {
+  const isComplete = losses.length > 0 && losses.length < MAX_LOSSES;
+  const known = losses.length > 0 ? losses : [first, last];
+  const position = (at: number): number => (isComplete ? at + 1 : Math.round((1_000 * at) / (known.length - 1)) / 10);
+  return {
+    unit: isComplete ? 'step' : 'progress in %',
+    points: known.flatMap((loss, at) => (loss === null ? [] : [[position(at), loss] as const])),
+  };
 }

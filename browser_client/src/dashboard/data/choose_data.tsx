@@ -1,16 +1,14 @@
 /** Choose what a new run trains on: the sample data, own files, data uploaded before, or the data of another run. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { type DataList, dataList } from '../../gateway/data';
+import { displayName } from '../../runs/details';
 import { record } from '../../schemas/checks';
 import { messageOf } from '../../training/engine';
-import { type ChosenFiles, chosenIn, droppedIn } from '../chosen_files';
-import { useModel } from '../context';
-import { byteSize, percent, quantity } from '../format';
-import { startLoading } from '../loadable';
-import { FileButton } from './file_button';
-import { Bar, Card } from './small';
-import { Sources } from './sources';
+import { startLoading, useManifest, useModel } from '../context';
+import { byteSize, percent, quantity, shortList } from '../format';
+import type { OpenRun } from '../model';
+import { Bar, Card, FileButton } from '../parts/elements';
+import { type ChosenFiles, chosenIn, type DataList, dataList, droppedIn } from './upload';
 
 /** Prefix that tells the ids of uploaded data from names of runs in the list. Names of runs have no slash. */
 const DATA = 'data/';
@@ -161,5 +159,20 @@ function DeleteData({ id, onDeleted }: { id: string; onDeleted: () => void }): J
         </span>
       )}
     </>
+  );
+}
+
+/** Describe the model of a run and its classes. */
+export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
+  const { value: manifest } = useManifest(run);
+  if (manifest === null) return null;
+  const { name, model } = manifest;
+  return (
+    <p id="sources">
+      The model <b>{name}</b> is trained on the data of {quantity(run.playback.view.users, 'users')}.{' '}
+      {'tokens' in model
+        ? `It predicts the next token of a text, out of ${model.classes.length.toLocaleString('en')} tokens.`
+        : `Its classes are: ${shortList(model.classes.map(displayName))}.`}
+    </p>
   );
 }

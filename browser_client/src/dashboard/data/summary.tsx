@@ -3,8 +3,8 @@ import type { ComponentChildren, JSX } from 'preact';
 import type { DataSummary } from '../../schemas/generated/uploads';
 import { sidesOf } from '../../training/manifest';
 import { NONE, quantity } from '../format';
-import { ImageCanvas } from './image_canvas';
-import { Card, ExternalText, Metric } from './small';
+import { ImageCanvas } from '../parts/gallery';
+import { Card, ExternalText, Metric } from '../parts/elements';
 
 /** Classes with a row of their own at first. More would push the rest of the page out of sight. */
 const CLASSES_SHOWN = 12;

@@ -1,8 +1,27 @@
-/** A scrollable list that renders only the visible rows, so that it can have any length. */
+/** Tables and lists, and two ways to shorten long ones, which browsers draw slowly. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 
-interface Props {
+/**
+ * Return the first `most` rows, and the button to show all or fewer. A short table has no button.
+ * `nouns` names the rows: "rounds".
+ */
+export function useFirstRows<T>(
+  rows: readonly T[],
+  most: number,
+  nouns: string,
+): readonly [readonly T[], JSX.Element | null] {
+  const [all, setAll] = useState(false);
+  if (rows.length <= most) return [rows, null];
+  const button = (
+    <button type="button" class="quiet more" aria-expanded={all} onClick={() => setAll(!all)}>
+      {all ? `Show ${most} ${nouns}` : `Show all ${rows.length.toLocaleString('en')} ${nouns}`}
+    </button>
+  );
+  return [all ? rows : rows.slice(0, most), button];
+}
+
+interface LongListProps {
   readonly label: string;
   readonly count: number;
   /** Height of every row, in pixels. */
@@ -17,7 +36,8 @@ interface Props {
 /** Rows rendered above and below the visible ones, so that fast scrolling shows no gaps. */
 const EXTRA_ROWS = 6;
 
-export function LongList({ label, count, rowHeight, visibleRows = 14, row, start = 0 }: Props): JSX.Element {
+/** A scrollable list that renders only the visible rows, so that it can have any length. */
+export function LongList({ label, count, rowHeight, visibleRows = 14, row, start = 0 }: LongListProps): JSX.Element {
   const list = useRef<HTMLDivElement>(null);
   const [top, setTop] = useState(start * rowHeight);
   const scrolledTo = useRef(0);

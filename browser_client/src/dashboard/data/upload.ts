@@ -1,0 +1,207 @@
+/**
+ * Uploads the files that a person has dropped or chosen as the data of a run. The upload continues while another view
+ * is shown.
+ */
+import { type GatewayApi, GatewayError } from '../../gateway/api';
+import { withRetries } from '../../objects/requests';
+import {
+  type Check,
+  type Checked,
+  flag,
+  integer,
+  list,
+  literal,
+  named,
+  optional,
+  record,
+  text,
+} from '../../schemas/checks';
+import { DataProblem } from '../../schemas/generated/uploads';
+
+/** Options to read the data, by name. Lists are names of columns. */
+export type OptionValue = string | number | boolean | readonly string[];
+export type Options = Readonly<Record<string, OptionValue>>;
+const optionValue: Check<OptionValue> = (value, where) => {
+  if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean') return value;
+  return list(text())(value, where);
+};
+
+/** The state of an upload and of its preparation. */
+export const dataState = record({
+  id: text(/^[0-9a-f]{16}$/),
+  name: text(),
+  files: integer(0),
+  size: integer(0),
+  expires: text(),
+  options: named(optionValue),
+  phase: literal('uploading', 'waiting', 'preparing', 'over'),
+  /** Number of preparations that run before this one. */
+  ahead: integer(0),
+  /** What the gateway is doing, with the number of finished items out of `total`. */
+  stage: text(),
+  done: integer(0),
+  total: optional(integer(0)),
+  is_prepared: flag,
+  problem: optional(DataProblem),
+  /** The model that was built for the data. */
+  model: optional(record({ name: text(), reason: text(), parameters: integer(0) })),
+});
+export type DataState = Checked<typeof dataState>;
+
+/** The stored data, the limits, and the reason if the gateway cannot store files. */
+export const dataList = record({
+  problem: text(),
+  max_files: integer(0),
+  max_bytes: integer(0),
+  entries: list(dataState),
+});
+export type DataList = Checked<typeof dataList>;
+
+/** A file to upload, with its path below the chosen folder. */
+export interface SourceFile {
+  readonly path: string;
+  readonly file: Blob;
+}
+
+/** Maximum bytes of a request. By default, nginx refuses more than 1,048,576. */
+const MAX_REQUEST = 1_000_000;
+
+/**
+ * Divide files into the bodies of upload requests. Each contains as many parts of files as fit. Before each part is a
+ * line of JSON that describes it.
+ */
+export function* uploadBodies(files: readonly SourceFile[]): Generator<Blob> {
+  const encoder = new TextEncoder();
+  let parts: BlobPart[] = [];
+  let size = 0;
+  for (const { path, file } of files) {
+    let offset = 0;
+    do {
+      const describe = (length: number): Uint8Array<ArrayBuffer> =>
+        encoder.encode(`${JSON.stringify({ path, offset, size: length })}\n`);
+      // No description of this part is longer, because its size has at most as many digits.
+      const header = describe(file.size).length;
+      if (size > 0 && size + header >= MAX_REQUEST) {
+        yield new Blob(parts);
+        [parts, size] = [[], 0];
+      }
+      const length = Math.min(file.size - offset, MAX_REQUEST - size - header);
+      parts.push(describe(length), file.slice(offset, offset + length));
+      size += header + length;
+      offset += length;
+    } while (offset < file.size);
+  }
+  if (size > 0) yield new Blob(parts);
+}
+
+export interface ChosenFiles {
+  /** Name of the file or folder. */
+  readonly name: string;
+  readonly files: readonly SourceFile[];
+  /** Number of hidden files, which systems and programs add to folders. They are not uploaded. */
+  readonly hidden: number;
+}
+
+/** Return files chosen in a dialog. Those of a folder have paths that begin with its name. */
+export function chosenIn(files: readonly File[]): ChosenFiles {
+  return visible(files.map((file) => ({ path: file.webkitRelativePath || file.name, file })));
+}
+
+/**
+ * Return dropped files, also those in folders. Call this in the handler of the event, because the browser clears the
+ * dropped items afterwards.
+ */
+export async function droppedIn(transfer: DataTransfer): Promise<ChosenFiles> {
+  const entries = [...transfer.items].map((item) => item.webkitGetAsEntry?.() ?? null);
+  const files = [...transfer.files];
+  if (!entries.some((entry) => entry?.isDirectory)) return chosenIn(files);
+  const found: SourceFile[] = [];
+  for (const entry of entries) if (entry !== null) await collect(entry, found);
+  return visible(found);
+}
+
+async function collect(entry: FileSystemEntry, found: SourceFile[]): Promise<void> {
+  const path = entry.fullPath.replace(/^\//, '');
+  if (entry.isFile) {
+    const file = await new Promise<File>((resolve, reject) => (entry as FileSystemFileEntry).file(resolve, reject));
+    found.push({ path, file });
+    return;
+  }
+  const reader = (entry as FileSystemDirectoryEntry).createReader();
+  for (;;) {
+    // Chromium returns at most 100 entries at a time.
+    const entries = await new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
+    if (entries.length === 0) return;
+    for (const inner of entries) await collect(inner, found);
+  }
+}
+
+function visible(all: readonly SourceFile[]): ChosenFiles {
+  const files = all.filter(({ path }) => !path.split('/').some((part) => part.startsWith('.') || part === '__MACOSX'));
+  const [first = { path: '' }] = files;
+  const [folder = '', ...below] = first.path.split('/');
+  const isOne = files.length === 1 || (below.length > 0 && files.every(({ path }) => path.startsWith(`${folder}/`)));
+  const name = isOne ? folder : `${folder} and ${files.length - 1} more`;
+  return { name, files, hidden: all.length - files.length };
+}
+
+export class DataUpload {
+  /** The gateway's name for the data. Empty before an upload has begun. */
+  id = '';
+  /** Bytes that have arrived, out of `size`. */
+  sent = 0;
+  size = 0;
+  isSending = false;
+  /** Why the last upload failed. */
+  problem = '';
+
+  constructor(
+    private readonly api: GatewayApi | null,
+    private readonly onChange: () => void,
+  ) {}
+
+  /** Return why the upload of these data failed. It is empty for all others. */
+  problemOf(id: string): string {
+    return id === this.id ? this.problem : '';
+  }
+
+  /** Upload files and have them prepared. `onBegin` gets the id of the data before their files are sent. */
+  async start(chosen: ChosenFiles, onBegin: (id: string) => void): Promise<void> {
+    if (this.api === null || this.isSending) return;
+    const { name, files } = chosen;
+    Object.assign(this, { id: '', sent: 0, problem: '', isSending: true });
+    this.size = files.reduce((sum, { file }) => sum + file.size, 0);
+    this.onChange();
+    try {
+      if (files.length === 0) throw new GatewayError('upload_refused', 'There are no files, or only hidden ones.');
+      this.id = (await this.api.order('data', { name, files: files.length, size: this.size }, dataState)).id;
+      onBegin(this.id);
+      for (const body of uploadBodies(files)) {
+        await this.#send(body);
+        this.sent = Math.min(this.size, this.sent + body.size);
+        this.onChange();
+      }
+      await this.api.order(`data/${this.id}/prepare`, {}, dataState);
+    } catch (error) {
+      this.problem = error instanceof Error ? error.message : String(error);
+    }
+    this.isSending = false;
+    this.onChange();
+  }
+
+  /** Send one request. It is repeated if the gateway cannot be reached, but not if it refuses the files. */
+  async #send(body: Blob): Promise<void> {
+    // Reading the files here tells a changed or unreadable file from a lost connection.
+    const bytes = await body.arrayBuffer();
+    const refused = await withRetries(() =>
+      this.api!.upload(`data/${this.id}/files`, bytes, record({})).then(
+        () => null,
+        (error: unknown) => {
+          if (error instanceof GatewayError && error.code !== 'unreachable') return error;
+          throw error;
+        },
+      ),
+    );
+    if (refused !== null) throw refused;
+  }
+}
