@@ -168,9 +168,13 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         return load_function(model, classes=classes, quantity=quantity, examples=examples, seed=options.seed)
     try:
         from fedbus.artifacts.sources.image_classifier import load_base
-        from fedbus.artifacts.sources.language_model import is_language_model, load_language_model
         from fedbus.artifacts.sources.saved_models import model_folder
-        from fedbus.artifacts.sources.text_classifier import is_text_classifier, load_text_classifier
+        from fedbus.artifacts.sources.text_models import (
+            is_language_model,
+            is_text_classifier,
+            load_language_model,
+            load_text_classifier,
+        )
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
     model = model_folder(model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True))

@@ -15,7 +15,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import STEP, STEP_HALF, ArtifactManifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
-from fedbus.artifacts.sources.language_model import MAX_CLASSES, is_language_model, load_language_model
+from fedbus.artifacts.sources.text_models import MAX_CLASSES, is_language_model, load_language_model
 from fedbus.data.tokens import BYTES
 from tests.unit.artifacts.zoo import CLASSIFIERS, LANGUAGE_MODELS, MODULES, hugging_face
 

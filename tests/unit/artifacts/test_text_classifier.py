@@ -24,7 +24,7 @@ from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import BuildOptions, parse_mode
 from fedbus.artifacts.sources.declared_model import Model, Text
-from fedbus.artifacts.sources.text_classifier import is_text_classifier, load_text_classifier
+from fedbus.artifacts.sources.text_models import is_text_classifier, load_text_classifier
 from fedbus.artifacts.weights import read_weights, whole_model
 from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
 

@@ -18,7 +18,7 @@ from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, Manifes
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import model_input
 from fedbus.artifacts.sources.image_classifier import load_base
-from fedbus.artifacts.sources.language_model import is_language_model
+from fedbus.artifacts.sources.text_models import is_language_model
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.errors import ClassNamesError
 from tests.builders import config

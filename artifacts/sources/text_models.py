@@ -1,6 +1,7 @@
-"""Load a Hugging Face text encoder or classifier to build artifacts for text classification from.
+"""Load a Hugging Face text model to build artifacts from: a classifier or encoder, or a language model.
 
-The resulting torch module takes token ids only. It computes the attention mask from the padding token.
+The torch module of a classifier takes token ids only, and computes the attention mask from the padding token. The
+classes of a language model are the tokens of its vocabulary.
 """
 
 from __future__ import annotations
@@ -13,8 +14,15 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from transformers import AutoConfig, AutoModel, AutoModelForSequenceClassification, PreTrainedModel
+from transformers import (
+    AutoConfig,
+    AutoModel,
+    AutoModelForCausalLM,
+    AutoModelForSequenceClassification,
+    PreTrainedModel,
+)
 from transformers.models.auto.modeling_auto import (
+    MODEL_FOR_CAUSAL_LM_MAPPING,
     MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING,
     MODEL_FOR_MASKED_LM_MAPPING,
     MODEL_FOR_SEQUENCE_CLASSIFICATION_MAPPING,
@@ -23,6 +31,7 @@ from transformers.models.auto.modeling_auto import (
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import POOLING
 from fedbus.artifacts.model_specs import TextClassifierSpec
+from fedbus.artifacts.sources.declared_model import Model, Text
 from fedbus.artifacts.sources.hub import card_licence, config_of, load_pretrained, loading, tokenizer_file
 from fedbus.artifacts.sources.image_classifier import classes_of, has_classes, saved_names, sort_head
 from fedbus.data.class_names import bounded, make_unique
@@ -248,3 +257,55 @@ def _random_texts(tokenizer: Tokenizer, length: int, generator: torch.Generator)
     before, after = (torch.tensor(part).expand(_RANDOM_TEXTS, -1) for part in (ids[:at], ids[at + len(letter) :]))
     shape = (_RANDOM_TEXTS, length - before.shape[1] - after.shape[1])
     return torch.cat([before, torch.randint(len(tokenizer.classes), shape, generator=generator), after], 1).long()
+
+
+MAX_CLASSES = 10_000
+"""Largest vocabulary, in tokens. At every position of a text, a model returns one value per token of the vocabulary.
+onnxruntime returns all of them after each training step, so a large vocabulary needs much memory."""
+
+
+def is_language_model(source: str) -> bool:
+    """Return whether a folder or a model on the hub is a causal language model. False if it cannot be loaded."""
+    config = config_of(source)
+    return config is not None and type(config) in MODEL_FOR_CAUSAL_LM_MAPPING
+
+
+def load_language_model(source: str, *, tokens: int) -> Model:
+    """Load a language model from a local folder (as `save_pretrained` writes it) or by its name on the hub.
+
+    `tokens` is the number of tokens in an example, which is a window of a text. Class names are the tokens in the
+    model's tokenizer. Without one, they are bytes for a vocabulary of 256, and numbers for any other.
+
+    Raises:
+        ExportError: the model does not exist or lacks weights, its vocabulary exceeds MAX_CLASSES or is smaller than
+            that of its tokenizer, or it does not support windows this long.
+        TextError: the tokenizer cannot be read.
+    """
+    model = load_pretrained(AutoModelForCausalLM, source)
+    config = model.config
+    if config.vocab_size > MAX_CLASSES:
+        raise ExportError(
+            f"{source!r} has a vocabulary of {config.vocab_size:,} tokens; the limit is {MAX_CLASSES:,}",
+            hint="use a model with a smaller vocabulary, such as one of bytes: save GPT2LMHeadModel(GPT2Config("
+            "vocab_size=256, n_embd=64, n_layer=2, n_head=2)) with save_pretrained, and train it with --train full",
+        )
+    if tokens > (longest := getattr(config, "max_position_embeddings", tokens)):
+        raise ExportError(f"windows of {tokens} tokens exceed the {longest} tokens that {source!r} supports")
+    file = tokenizer_file(source)
+    return Model(
+        module=model.eval(),
+        input=Text(tokens, tokenizer=file),
+        classes=_token_names(source, file, config.vocab_size),
+        name=Path(source).name or source,
+        licence=card_licence(source),
+    )
+
+
+def _token_names(source: str, file: Path | None, count: int) -> tuple[str, ...]:
+    """Return `count` token names. A model may have more tokens than its tokenizer; the rest are named "unused N"."""
+    if file is None:
+        return BYTES if count == len(BYTES) else tuple(str(number) for number in range(count))
+    names = open_tokenizer(file).classes
+    if len(names) > count:
+        raise ExportError(f"the tokenizer of {source!r} has {len(names)} tokens and the model {count}")
+    return *names, *(f"unused {number}" for number in range(len(names), count))
