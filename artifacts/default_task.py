@@ -47,7 +47,7 @@ _LICENCE = "MIT"
 log = logging.getLogger(__name__)
 
 
-def base_config() -> ViTConfig:
+def _base_config() -> ViTConfig:
     """Return the configuration of the default model: 28x28x1, patch 7, hidden 64, 4 layers; 139,018 parameters."""
     return ViTConfig(
         image_size=28,
@@ -72,7 +72,7 @@ def base_indices(labels: NDArray[np.int64]) -> NDArray[np.int64]:
     return pool[keep]
 
 
-def train_base(source: Path) -> ViTForImageClassification:
+def _train_base(source: Path) -> ViTForImageClassification:
     """Return the trained base model in eval mode, after about ten minutes on one thread.
 
     The result is reproducible for the same images, type of CPU, and versions of torch and transformers. All
@@ -87,7 +87,7 @@ def train_base(source: Path) -> ViTForImageClassification:
     chosen = base_indices(split.labels)
     images = torch.from_numpy(to_pixel_values(split.images[chosen], pixel_table(MEAN, STD)))
     labels = torch.from_numpy(split.labels[chosen])
-    model = ViTForImageClassification(base_config())
+    model = ViTForImageClassification(_base_config())
     model.train()
     optimizer = torch.optim.AdamW(model.parameters(), lr=_RATE)
     steps = _EPOCHS * math.ceil(len(labels) / _BATCH)
@@ -108,9 +108,9 @@ def train_base(source: Path) -> ViTForImageClassification:
     return model.eval()
 
 
-def write_base(directory: Path, source: Path) -> None:
+def _write_base(directory: Path, source: Path) -> None:
     """Train the base model and write it with its processor settings in Hugging Face's layout."""
-    model = train_base(source)
+    model = _train_base(source)
     disable_progress_bar()
     model.save_pretrained(directory)
     # safetensors creates files that only their owner can read.
@@ -146,7 +146,7 @@ def main() -> None:
     logging.basicConfig(level=logging.INFO, format="%(message)s", force=True)
     folder = arguments.directory / "base"
     if not arguments.keep_base:
-        write_base(folder, arguments.source)
+        _write_base(folder, arguments.source)
     loaded = load_base(str(folder))
     base = BaseModel(
         loaded.model, "fashion-vit", loaded.mean, loaded.std, _LICENCE, {**loaded.origin, "source": "base"}

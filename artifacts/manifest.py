@@ -51,6 +51,7 @@ _FORWARD_EXAMPLES = 1_000
 _WHOLE = ("training_model", "eval_model", "checkpoint")
 _SPLIT = ("prefix_model", "suffix_training_model", "suffix_eval_model", "suffix_checkpoint")
 _Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,63}$")]
+OptimizerKind = Literal["sgd", "momentum", "adamw"]
 ReducedAs = Literal["float16", "int8"]
 """Storage formats of a frozen backbone that take fewer bytes than float32."""
 
@@ -63,7 +64,7 @@ class OptimizerFacts(Frozen):
     `learning_rate_initializer`, which a task can replace.
     """
 
-    kind: Literal["sgd", "momentum", "adamw"]
+    kind: OptimizerKind
     stateless: bool
     learning_rate: Annotated[float, Field(gt=0)]
     learning_rate_initializer: str

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Annotated, Literal
 
 from fedbus.artifacts.errors import ExportError, TrainModeError
-from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ReducedAs
+from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, OptimizerKind, ReducedAs
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 
 LORA_SCALE = 2.0
@@ -16,6 +16,13 @@ LORA_SCALE = 2.0
 
 _PATTERN = re.compile(r"^(?:(head|head-weight|full)|last-([1-9]\d{0,3})|lora:([1-9]\d{0,3}))$")
 _NAMES = re.compile(r"^(?=.*[.*?\[])[^\s]{1,200}$")
+STATE_ROWS: dict[OptimizerKind, int] = {"sgd": 0, "momentum": 1, "adamw": 2}
+"""Number of vectors in the state of each optimizer."""
+MOMENTUM = 0.9
+BETAS, EPSILON = (0.9, 0.999), 1e-6
+"""AdamW's constants in all engines."""
+NORM_EPSILON = 1e-6
+"""Added to the gradient's norm so that clipping never divides by zero. onnxruntime's training build adds the same."""
 
 
 @dataclass(frozen=True)
@@ -58,22 +65,6 @@ def parse_mode(text: str) -> TrainMode:
     if rank:
         return TrainMode("lora", int(rank))
     return TrainMode(name)  # type: ignore[arg-type]
-
-
-OptimizerKind = Literal["sgd", "momentum", "adamw"]
-
-
-STATE_ROWS: dict[OptimizerKind, int] = {"sgd": 0, "momentum": 1, "adamw": 2}
-"""Number of vectors in the state of each optimizer."""
-
-
-MOMENTUM = 0.9
-
-
-BETAS, EPSILON = (0.9, 0.999), 1e-6
-"""AdamW's constants in all engines."""
-NORM_EPSILON = 1e-6
-"""Added to the gradient's norm so that clipping never divides by zero. onnxruntime's training build adds the same."""
 
 
 @dataclass(frozen=True)

@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable
 from pathlib import Path
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest
+from fedbus.artifacts.progress import Stage
 from fedbus.bus.process.installation import install_command
 from fedbus.data.dataset import load_dataset
 
 
-def build_suggested(
-    dataset: Path, out: Path, *, command: str = "", stage: Callable[[str], None] = lambda _: None
-) -> ArtifactManifest:
+def build_suggested(dataset: Path, out: Path, *, stage: Stage) -> ArtifactManifest:
     """Write the artifacts of the suggested model for a dataset into the folder `out`, and return their manifest.
 
     Args:
         dataset: folder with the users' examples.
         out: target folder, which is created if necessary. An earlier build in it is replaced.
-        command: the command line that the manifest records. Default: the command that does the same.
         stage: called with a short text before each slow part of the build, to show progress.
 
     Raises:
@@ -34,7 +31,7 @@ def build_suggested(
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
     model = suggest_model(manifest)
-    return build_artifacts(model, model.options, out, command=command or build_command(dataset, out), stage=stage)
+    return build_artifacts(model, model.options, out, command=build_command(dataset, out), stage=stage)
 
 
 def build_command(dataset: Path, out: Path) -> str:

@@ -42,6 +42,14 @@ _HUB_NAMES = (
     (".mlp.fc1.", ".intermediate.dense."),
     (".mlp.fc2.", ".output.dense."),
 )
+# A checkpoint is a FlatBuffer:
+# https://github.com/microsoft/onnxruntime/blob/v1.19.2/onnxruntime/core/flatbuffers/schema.
+# The vtable offset of a field is 4 + 2 * its position in the schema.
+_IDENTIFIER = b"ODTC"
+_MODULE_STATE = 6
+_TRAINABLE_TENSORS, _FROZEN_TENSORS = 4, 6
+_NAME, _DIMS, _DATA_TYPE, _RAW_DATA = 4, 8, 10, 12
+_FLOAT = 1
 
 
 def whole_model(manifest: ArtifactManifest) -> tuple[str, ...]:
@@ -137,7 +145,7 @@ def saved_names(manifest: ArtifactManifest, weights: Mapping[str, NDArray[np.flo
     recorded = manifest.base.get("tensors")
     if isinstance(recorded, dict):
         return {saved_name: str(name) for saved_name, name in recorded.items()}
-    names = {hub_name(name): name for name in weights if _is_model_parameter(name)}
+    names = {_hub_name(name): name for name in weights if _is_model_parameter(name)}
     if manifest.model.architecture != "ViTForImageClassification" and any(a != b for a, b in names.items()):
         raise ModelExportError(
             f"the artifacts {manifest.name!r} are from an early version, without the names that transformers expects",
@@ -146,20 +154,11 @@ def saved_names(manifest: ArtifactManifest, weights: Mapping[str, NDArray[np.flo
     return names
 
 
-def hub_name(name: str) -> str:
+def _hub_name(name: str) -> str:
     """Return the name that a Vision Transformer's parameter has in files on the Hugging Face hub."""
     for model_name, saved_name in _HUB_NAMES:
         name = name.replace(model_name, saved_name)
     return name
-
-
-# The file is a FlatBuffer: https://github.com/microsoft/onnxruntime/blob/v1.19.2/onnxruntime/core/flatbuffers/schema.
-# The vtable offset of a field is 4 + 2 * its position in the schema.
-_IDENTIFIER = b"ODTC"
-_MODULE_STATE = 6
-_TRAINABLE_TENSORS, _FROZEN_TENSORS = 4, 6
-_NAME, _DIMS, _DATA_TYPE, _RAW_DATA = 4, 8, 10, 12
-_FLOAT = 1
 
 
 def read_checkpoint(path: Path) -> dict[str, NDArray[np.float32]]:

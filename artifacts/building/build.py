@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from fedbus.artifacts.building.diagnosis import user_location
 from fedbus.artifacts.building.folder import describe_files, path_of, staging
-from fedbus.artifacts.building.outputs import Loss, OutputForm, prepare_loss, takes_logits
+from fedbus.artifacts.building.outputs import Loss, prepare_loss, takes_logits
 from fedbus.artifacts.building.step.files import Parts, describe_norms, estimate_memory, split_model, write_step
 from fedbus.artifacts.building.step.float16 import write_float16
 from fedbus.artifacts.building.step.parity_check import (
@@ -67,7 +67,7 @@ _MANY_OPERATORS = 1000
 
 
 class Buildable(Protocol):
-    """A model that artifacts can be built from, such as ``fedbus.Model``. The package ``sources`` has all of them."""
+    """A model that artifacts can be built from, such as ``fedbus.Model`` and the others in ``sources``."""
 
     @property
     def name(self) -> str:
@@ -147,7 +147,8 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     with staging(directory) as folder:
         # onnxruntime's training build decides in which order the trained parameters are stored. So its files are
         # written first, and the files of the other engines use the same order.
-        trained, backbone = _trainable(model), None
+        trained = {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
+        backbone = None
         if ORT_TRAINING in options.engines and can_train(base.module, options, base.loss):
             stage("deriving the gradient for onnxruntime's training build")
             trained, backbone = write_training_files(folder, model, example, options)
@@ -171,6 +172,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         if base.tokenizer is not None:
             shutil.copyfile(base.tokenizer, path_of(folder, TOKENIZER))
         files = describe_files(folder)
+        probabilities = {"activation": model.form.activation, "loss_of_logits": takes_logits(base.loss)}
         draft = ArtifactManifest(
             version=1,
             name=f"{base.name} {options.mode}"[:MAX_NAME],
@@ -191,7 +193,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
             base={
                 "name": base.name,
                 **describe_norms(parts),
-                **_describe_outputs(model.form, base.loss),
+                **(probabilities if model.form.activation else {}),
                 **{name: value for name, value in base.about.items() if value not in (None, {})},
             },
             build=BuildInfo(
@@ -230,15 +232,6 @@ def _size_note(parts: Parts) -> str:
         return ""
     advice = "; nn.LSTM, nn.GRU and nn.RNN are faster to build than a loop over cells" if cells else ""
     return f": {count:,} operators, which can take minutes{advice}"
-
-
-def _describe_outputs(form: OutputForm, loss: object) -> dict[str, Any]:
-    """Return the entries of the manifest's `base` for a model that returns probabilities."""
-    return {"activation": form.activation, "loss_of_logits": takes_logits(loss)} if form.activation else {}
-
-
-def _trainable(model: TrainableModel) -> dict[str, NDArray[np.float32]]:
-    return {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
 
 
 def _random_examples(spec: ModelFacts, seed: int, count: int) -> NDArray[np.float32]:

@@ -33,6 +33,23 @@ _NOT_USER_CODE = (
     *(Path(sysconfig.get_path(name)) for name in ("stdlib", "purelib", "platlib")),
 )
 """Folders whose code does not belong to the model: fedbus, the standard library and installed packages."""
+_OPERATOR = re.compile(r"OpOverload\(op='([\w.]+)'")
+_DATA_DEPENDENT = re.compile(r"data-dependent|\b_local_scalar_dense\b|aten\.item\b|DataDependent|unbacked symbol")
+_CODE_LINE = re.compile(r'File "([^"\n]+)", line (\d+), in .*\n\s*(.+)')
+"""Matches the line of model code that torch names as the cause."""
+COLOURS = re.compile(r"\x1b\[\d*m")
+_GRADIENT_NODE = re.compile(r"(\w+?)Backward\d*$")
+_REASONS = {
+    "log": "the logarithm of 0 or of a negative number",
+    "sqrt": "the square root of a negative number",
+    "rsqrt": "1 / sqrt(x) of 0 or of a negative number",
+    "div": "a division by 0",
+    "reciprocal": "a division by 0",
+    "exp": "exp(x) of a large number",
+}
+"""Descriptions of operators whose result is not finite for some finite inputs."""
+_ADVICE = {"exp": "subtract the largest value first, as torch.softmax does"}
+_KEEP_AWAY = "keep its argument away from such values, as x.clamp(min=1e-6) does"
 
 
 def user_location(error: BaseException) -> str:
@@ -50,13 +67,6 @@ def is_user_code(file: str) -> bool:
     """Return whether a source file belongs neither to fedbus, nor to Python or an installed package."""
     # Code without a file has a name such as <string>.
     return not file.startswith("<") and not any(Path(file).is_relative_to(folder) for folder in _NOT_USER_CODE)
-
-
-_OPERATOR = re.compile(r"OpOverload\(op='([\w.]+)'")
-_DATA_DEPENDENT = re.compile(r"data-dependent|\b_local_scalar_dense\b|aten\.item\b|DataDependent|unbacked symbol")
-_CODE_LINE = re.compile(r'File "([^"\n]+)", line (\d+), in .*\n\s*(.+)')
-"""Matches the line of model code that torch names as the cause."""
-COLOURS = re.compile(r"\x1b\[\d*m")
 
 
 @contextmanager
@@ -170,20 +180,6 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
     while error is not None:
         yield error
         error = error.__cause__
-
-
-_GRADIENT_NODE = re.compile(r"(\w+?)Backward\d*$")
-_REASONS = {
-    "log": "the logarithm of 0 or of a negative number",
-    "sqrt": "the square root of a negative number",
-    "rsqrt": "1 / sqrt(x) of 0 or of a negative number",
-    "div": "a division by 0",
-    "reciprocal": "a division by 0",
-    "exp": "exp(x) of a large number",
-}
-"""Descriptions of operators whose result is not finite for some finite inputs."""
-_ADVICE = {"exp": "subtract the largest value first, as torch.softmax does"}
-_KEEP_AWAY = "keep its argument away from such values, as x.clamp(min=1e-6) does"
 
 
 class Origin(NamedTuple):

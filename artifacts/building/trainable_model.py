@@ -60,7 +60,7 @@ class TrainableModel(torch.nn.Module):
 
     def forward(self, inputs: torch.Tensor) -> torch.Tensor:
         """Return the outputs, such as logits float32 [n, classes]."""
-        logits = self.form.logits(lambda: logits_of(self.wrapped(inputs.long() if self._tokens else inputs)))
+        logits = self.form.logits(lambda: _logits_of(self.wrapped(inputs.long() if self._tokens else inputs)))
         if hasattr(self, _LEVELS):
             levels: torch.Tensor = getattr(self, _LEVELS)
             return -(logits.reshape(-1, 1) - levels).square()
@@ -104,7 +104,7 @@ class TrainableModel(torch.nn.Module):
                 yield plain_name(name), parameter
 
 
-def logits_of(outputs: Any) -> torch.Tensor:
+def _logits_of(outputs: Any) -> torch.Tensor:
     """Return the logits among a model's outputs.
 
     They are the attribute or the key `logits`, or the first entry of a tuple or list. Other outputs are returned as

@@ -91,13 +91,9 @@ def check_training_files(
     SelfCheckError when a difference is too large.
     """
     whole = {role: path for role, path in paths.items() if role != "prefix_model"}
-    agreements = []
     initial = np.fromfile(paths[TRAINABLE], "<f4").astype(np.float32)
-    for files in (whole, paths) if manifest.prefix else (whole,):
-        trainer = NativeTrainer(manifest, files)
-        agreements.append(
-            check_artifacts(trainer, model, initial, label_smoothing=options.label_smoothing, seed=options.seed)
-        )
+    trainers = (NativeTrainer(manifest, files) for files in ((whole, paths) if manifest.prefix else (whole,)))
+    agreements = [check_artifacts(trainer, model, initial, options) for trainer in trainers]
     return Agreement(*map(max, zip(*agreements, strict=True)))
 
 
@@ -157,12 +153,7 @@ def _first_trained_block(model: torch.nn.Module, mode: TrainMode) -> int | None:
 
 
 def check_artifacts(
-    trainer: NativeTrainer,
-    reference: TrainableModel,
-    initial: NDArray[np.float32],
-    *,
-    label_smoothing: float,
-    seed: int,
+    trainer: NativeTrainer, reference: TrainableModel, initial: NDArray[np.float32], options: BuildOptions
 ) -> Agreement:
     """Compare the trainer's logits and gradients with those of the torch model `reference`.
 
@@ -176,7 +167,7 @@ def check_artifacts(
     if not np.array_equal(trainer.parameters(), initial):
         raise SelfCheckError("the training session stores its parameters in another order than the manifest")
     model = trainer.manifest.model
-    generator = np.random.default_rng(seed)
+    generator = np.random.default_rng(options.seed)
     pixels = generator.standard_normal((_BATCH, *model.input_shape), dtype=np.float32)
     labels = generator.integers(0, len(model.classes), _BATCH)
     _load(trainer.manifest, reference, initial)
@@ -186,8 +177,15 @@ def check_artifacts(
 
     # LoRA's B is initially zero, which makes the gradient of A zero. With perturbed parameters, both have a gradient.
     perturbed = initial + np.float32(0.02) * generator.standard_normal(len(initial), dtype=np.float32)
-    expected = _reference_gradient(trainer.manifest, reference, perturbed, pixels, labels, label_smoothing)
-    difference = _gradient(trainer, perturbed, pixels, labels) - expected
+    tensors = _load(trainer.manifest, reference, perturbed)
+    logits, targets = reference(torch.from_numpy(pixels)), torch.from_numpy(labels)
+    loss = torch.nn.functional.cross_entropy(logits, targets, label_smoothing=options.label_smoothing)
+    expected = torch.cat([part.reshape(-1) for part in torch.autograd.grad(loss, tensors)]).double().numpy()
+    # The change that one step of plain SGD makes to the parameters shows the trainer's gradient.
+    trainer.set_optimizer(build_optimizer("sgd", learning_rate=_PROBE_RATE))
+    trainer.load_parameters(perturbed)
+    trainer.train_step(pixels, labels)
+    difference = (perturbed.astype(np.float64) - trainer.parameters()) / _PROBE_RATE - expected
     # Python's max would ignore a NaN.
     largest = float(np.max([np.linalg.norm(difference[tensor.span]) for tensor in trainer.manifest.trainable]))
     gradient = largest / max(float(np.linalg.norm(expected)), 1e-9)
@@ -199,41 +197,12 @@ def check_artifacts(
     return Agreement(gradient=gradient, logit=logit)
 
 
-def _gradient(
-    trainer: NativeTrainer, parameters: NDArray[np.float32], pixels: NDArray[np.float32], labels: NDArray[np.int64]
-) -> NDArray[np.float64]:
-    """Return the gradient, computed from the change that one step of plain SGD makes to the parameters."""
-    trainer.set_optimizer(build_optimizer("sgd", learning_rate=_PROBE_RATE))
-    trainer.load_parameters(parameters)
-    trainer.train_step(pixels, labels)
-    return (parameters.astype(np.float64) - trainer.parameters()) / _PROBE_RATE
-
-
 def _load(
     manifest: ArtifactManifest, reference: TrainableModel, parameters: NDArray[np.float32]
-) -> dict[str, torch.nn.Parameter]:
-    """Copy the parameter buffer into the torch model, and return the model's parameters by name."""
+) -> list[torch.nn.Parameter]:
+    """Copy the parameter buffer into the torch model, and return these parameters of it, in the same order."""
     named = dict(reference.plain_parameters())
     with torch.no_grad():
         for tensor in manifest.trainable:
             named[tensor.name].copy_(torch.from_numpy(parameters[tensor.span].reshape(tensor.shape)))
-    return named
-
-
-def _reference_gradient(
-    manifest: ArtifactManifest,
-    reference: TrainableModel,
-    parameters: NDArray[np.float32],
-    pixels: NDArray[np.float32],
-    labels: NDArray[np.int64],
-    label_smoothing: float,
-) -> NDArray[np.float64]:
-    named = _load(manifest, reference, parameters)
-    reference.zero_grad()
-    loss = torch.nn.functional.cross_entropy(
-        reference(torch.from_numpy(pixels)), torch.from_numpy(labels), label_smoothing=label_smoothing
-    )
-    loss.backward()
-    gradients = [named[tensor.name].grad for tensor in manifest.trainable]
-    parts = [np.zeros(0) if gradient is None else gradient.numpy().reshape(-1) for gradient in gradients]
-    return np.concatenate(parts).astype(np.float64)
+    return [named[tensor.name] for tensor in manifest.trainable]

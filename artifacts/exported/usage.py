@@ -30,6 +30,12 @@ from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import some_of
 
 PICTURE = "picture.jpg"
+ROWS = "rows.csv"
+"""Name of the file with new rows that the program reads."""
+_TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we meet at noon?"]'
+_GAPS = ["", "-", "?", "na", "n/a", "nan", "null"]
+"""Common marks of missing cells. Rare ones would make the program longer."""
+_TRUE = ["1", *sorted(YES)]
 
 
 def usage(
@@ -189,9 +195,6 @@ print(json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC}"])["c
 ```"""
 
 
-_TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we meet at noon?"]'
-
-
 def _text_usage(manifest: ArtifactManifest, *, pretrained: bool, onnx: str) -> str:
     """Return the programs for a text classifier. The arguments are those of ``usage``."""
     programs = [_texts_with_onnxruntime(onnx, has_tokenizer=TOKENIZER in manifest.files)] if onnx else []
@@ -262,13 +265,6 @@ features = {pooling["length"]:.9g} * torch.nn.functional.normalize(means - tenso
 logits = features.flatten(1) @ tensors["head.weight"].T + tensors["head.bias"]
 print([encoder.config.id2label[at] for at in logits.argmax(1).tolist()])
 ```"""
-
-
-ROWS = "rows.csv"
-"""Name of the file with new rows that the program reads."""
-_GAPS = ["", "-", "?", "na", "n/a", "nan", "null"]
-"""Common marks of missing cells. Rare ones would make the program longer."""
-_TRUE = ["1", *sorted(YES)]
 
 
 def _has_plain_cells(schema: TableSchema) -> bool:

@@ -32,6 +32,10 @@ MAX_VOCABULARY = 1 << 24
 """Largest number of token ids. They are stored as float32, which represents no larger integers exactly."""
 MAX_STD = 10
 """Largest standard deviation of pixels from 0 to 1. Programs with a larger one assume pixels from 0 to 255."""
+UNNAMED = "model"
+"""Name of a model that does not give one."""
+UNKNOWN = "unknown"
+"""Licence of a model that does not give one."""
 
 
 class _Input(ABC):
@@ -62,14 +66,14 @@ class Images(_Input):
 
     def __post_init__(self) -> None:
         """Raise ExportError for images that fedbus cannot prepare."""
-        channels = whole_number(self.channels, "the number of channels of fedbus.Images", most=MAX_SIDE)
+        channels = _whole_number(self.channels, "the number of channels of fedbus.Images", most=MAX_SIDE)
         if channels not in (1, 3):
             height, width = sides(_size(self.size))
             raise ExportError(
                 f"fedbus prepares images with 1 or 3 channels, not {channels}",
                 hint=f"for photos, pass channels=3; otherwise {_as_vectors((channels, height, width))}",
             )
-        mean, std = (decimal_numbers(getattr(self, name), f"the {name} of fedbus.Images") for name in ("mean", "std"))
+        mean, std = (_decimal_numbers(getattr(self, name), f"the {name} of fedbus.Images") for name in ("mean", "std"))
         _replace(self, size=_size(self.size), channels=channels, mean=mean, std=std)
         means, deviations = self._statistics()
         if min(deviations) <= 0:
@@ -101,9 +105,9 @@ class Vectors(_Input):
     def __post_init__(self) -> None:
         """Raise ExportError unless the number of values is valid."""
         hint = "pass the number of columns, such as fedbus.Vectors(X.shape[1])"
-        shape = [length for length in items_of(self.values) or () if isinstance(length, int)]
+        shape = [length for length in _items_of(self.values) or () if isinstance(length, int)]
         hint = _as_vectors(shape) if len(shape) > 1 else hint
-        _replace(self, values=whole_number(self.values, "the length of fedbus.Vectors", most=MAX_VALUES, hint=hint))
+        _replace(self, values=_whole_number(self.values, "the length of fedbus.Vectors", most=MAX_VALUES, hint=hint))
 
     def spec(self, **common: Any) -> ModelFacts:
         """Return the manifest's description of a model with this input. `common` are the fields of all models."""
@@ -133,10 +137,10 @@ class Text(_Input):
 
     def __post_init__(self) -> None:
         """Raise ExportError for a number out of range, and FileNotFoundError if the tokenizer does not exist."""
-        _replace(self, tokens=whole_number(self.tokens, "the number of tokens of fedbus.Text", most=MAX_VALUES))
-        _replace(self, padding=whole_number(self.padding, "the padding of fedbus.Text", least=0, most=MAX_VOCABULARY))
+        _replace(self, tokens=_whole_number(self.tokens, "the number of tokens of fedbus.Text", most=MAX_VALUES))
+        _replace(self, padding=_whole_number(self.padding, "the padding of fedbus.Text", least=0, most=MAX_VOCABULARY))
         if self.vocabulary is not None:
-            size = whole_number(
+            size = _whole_number(
                 self.vocabulary,
                 "the vocabulary of fedbus.Text",
                 least=2,
@@ -176,13 +180,13 @@ def _replace(declared: _Input, **values: object) -> None:
 
 def _size(value: object) -> int | tuple[int, int]:
     """Return the side of square images, or their height and width."""
-    lengths = items_of(value) or [value]
+    lengths = _items_of(value) or [value]
     if len(lengths) > 2:
         raise ExportError(
-            f"the size of fedbus.Images is one number, or height and width, not {quoted(value)}",
+            f"the size of fedbus.Images is one number, or height and width, not {_quoted(value)}",
             hint="give the channels by name, as in fedbus.Images(224, channels=3)",
         )
-    pixels = [whole_number(length, "the size of fedbus.Images", most=MAX_SIDE) for length in lengths]
+    pixels = [_whole_number(length, "the size of fedbus.Images", most=MAX_SIDE) for length in lengths]
     return as_size(pixels[0], pixels[-1])
 
 
@@ -222,11 +226,6 @@ def _tokenizer_file(tokenizer: object) -> Path:
 if TYPE_CHECKING:
     from torch import Tensor
     from torch.nn import Module
-
-UNNAMED = "model"
-"""Name of a model that does not give one."""
-UNKNOWN = "unknown"
-"""Licence of a model that does not give one."""
 
 
 @dataclass(frozen=True)
@@ -329,13 +328,13 @@ def _check_arguments(module: object, described: object, loss: object) -> None:
         )
     if not isinstance(described, Images | Vectors | Text):
         raise ExportError(
-            f"the input of a fedbus.Model is described by fedbus.Images, Vectors or Text, not by {quoted(described)}",
+            f"the input of a fedbus.Model is described by fedbus.Images, Vectors or Text, not by {_quoted(described)}",
             hint="as in fedbus.Model(net, fedbus.Images(224), classes=10)",
         )
     if loss is not None and (isinstance(loss, type) or not callable(loss)):
         name = loss.__name__ if isinstance(loss, type) else "torch.nn.CrossEntropyLoss"
         raise ExportError(
-            f"the loss of a fedbus.Model is a function of outputs and targets, not {quoted(loss)}",
+            f"the loss of a fedbus.Model is a function of outputs and targets, not {_quoted(loss)}",
             hint=f"as in loss={name}()",
         )
 
@@ -362,27 +361,27 @@ def _squared_error(outputs: Tensor, targets: Tensor) -> Tensor:
     return -(outputs * targets).sum(-1).mean()
 
 
-def whole_number(value: object, what: str, *, least: int = 1, most: int, hint: str = "") -> int:
+def _whole_number(value: object, what: str, *, least: int = 1, most: int, hint: str = "") -> int:
     """Return a count as an int. Raise ExportError unless it is a whole number from `least` to `most`."""
     if isinstance(value, tuple) and len(value) == 1:
         # The shape of one example, as in X.shape[1:].
         value = value[0]
     number = _number(value)
     if number is None or number != int(number):
-        raise ExportError(f"{what} must be a whole number, not {quoted(value)}", hint=hint)
+        raise ExportError(f"{what} must be a whole number, not {_quoted(value)}", hint=hint)
     if not least <= number <= most:
         raise ExportError(f"{what} must be from {least:,} to {most:,}, not {int(number):,}", hint=hint)
     return int(number)
 
 
-def decimal_numbers(value: object, what: str) -> float | tuple[float, ...]:
+def _decimal_numbers(value: object, what: str) -> float | tuple[float, ...]:
     """Return one number, or a tuple of several. Raise ExportError for anything else."""
     single = _number(value)
     if single is not None:
         return single
-    numbers = tuple(number for item in items_of(value) or () if (number := _number(item)) is not None)
-    if not numbers or len(numbers) < len(items_of(value) or ()):
-        raise ExportError(f"{what} must be a number, or one for each channel, not {quoted(value)}")
+    numbers = tuple(number for item in _items_of(value) or () if (number := _number(item)) is not None)
+    if not numbers or len(numbers) < len(_items_of(value) or ()):
+        raise ExportError(f"{what} must be a number, or one for each channel, not {_quoted(value)}")
     return numbers
 
 
@@ -393,7 +392,7 @@ def class_names(value: object) -> int | tuple[str, ...]:
     """
     # An array with a single class is a list of names, and not a number.
     if getattr(value, "ndim", 0) == 0 and _number(value) is not None:
-        return whole_number(value, "the number of classes", least=0, most=1 << 24)
+        return _whole_number(value, "the number of classes", least=0, most=1 << 24)
     if isinstance(value, set | frozenset):
         raise ExportError("the classes are a set, which has no order", hint="pass a list, such as sorted(classes)")
     if isinstance(value, EnumMeta):
@@ -401,10 +400,11 @@ def class_names(value: object) -> int | tuple[str, ...]:
         value = [member.value if isinstance(member.value, str) else member.name for member in members]
     if isinstance(value, Mapping):
         value = _in_order(value)
-    names = [_class_name(item) for item in items_of(value) or ()]
-    if items_of(value) is None or None in names:
+    names = [_class_name(item) for item in _items_of(value) or ()]
+    if _items_of(value) is None or None in names:
         raise ExportError(
-            f"the classes must be a number or a list of names, not {quoted(value)}", hint="as in classes=['cat', 'dog']"
+            f"the classes must be a number or a list of names, not {_quoted(value)}",
+            hint="as in classes=['cat', 'dog']",
         )
     if hasattr(value, "tolist") and len(set(names)) < len(names):
         raise ExportError(
@@ -414,7 +414,7 @@ def class_names(value: object) -> int | tuple[str, ...]:
     return tuple(name for name in names if name is not None)
 
 
-def items_of(value: object) -> list[object] | None:
+def _items_of(value: object) -> list[object] | None:
     """Return the items of a list, an array or a column, or None for a value without items."""
     if isinstance(value, str | bytes):
         return None
@@ -422,7 +422,7 @@ def items_of(value: object) -> list[object] | None:
     return list(items) if isinstance(items, Iterable) else None
 
 
-def quoted(value: object) -> str:
+def _quoted(value: object) -> str:
     """Return a value for a message, in one short line."""
     if isinstance(value, type):
         return f"the class {value.__name__}"
@@ -454,6 +454,6 @@ def _in_order(names: Mapping[object, object]) -> list[object]:
         if sorted(ordered) == list(range(len(names))):
             return [ordered[index] for index in range(len(names))]
     raise ExportError(
-        f"the classes are a dictionary without the indices 0 to {len(names) - 1}: {quoted(names)}",
+        f"the classes are a dictionary without the indices 0 to {len(names) - 1}: {_quoted(names)}",
         hint="pass a list of the names in the order of the model's outputs",
     )

@@ -78,16 +78,14 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
         yield
     except ExportError:
         raise
-    except ImportError as error:
-        # transformers wraps the models of this library, but does not install it.
-        if find_spec(_TIMM) is not None or _TIMM not in str(error):
-            raise ExportError(f"cannot load {source!r}: {_one_line(error)}", hint=_HINT) from error
-        # timm needs torchvision, whose newest version would replace the installed torch.
-        hint = f"pip install {_TIMM} torch=={version('torch')}"
-        raise ExportError(f"{source!r} needs the package {_TIMM}", hint=hint) from None
     except Exception as error:
+        # transformers wraps the models of timm, but does not install this library.
+        if isinstance(error, ImportError) and _TIMM in str(error) and find_spec(_TIMM) is None:
+            # timm needs torchvision, whose newest version would replace the installed torch.
+            hint = f"pip install {_TIMM} torch=={version('torch')}"
+            raise ExportError(f"{source!r} needs the package {_TIMM}", hint=hint) from None
         # The libraries raise many unrelated exception types for damaged weights and configurations.
-        raise ExportError(f"cannot load {source!r}: {_one_line(error)}", hint=_HINT) from error
+        raise ExportError(f"cannot load {source!r}: {' '.join(str(error).split())}", hint=_HINT) from error
     finally:
         set_verbosity(verbosity)
 
@@ -111,10 +109,6 @@ def load_pretrained(model_class: Any, source: str, *, optional: tuple[str, ...] 
     # Otherwise the key-value cache for generating text would be exported as additional outputs.
     model.config.use_cache = False
     return model
-
-
-def _one_line(error: Exception) -> str:
-    return " ".join(str(error).split())
 
 
 def _is_cached(source: str, name: str) -> bool:

@@ -33,6 +33,19 @@ from fedbus.data.wording import some_of
 
 _EXAMPLE = "def model(): return fedbus.Model(torch.nn.Linear(784, 10), fedbus.Vectors(784), classes=10)"
 _OPTIONAL = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
+_PARALLEL = (nn.DataParallel, nn.parallel.DistributedDataParallel)
+_LazyModule = nn.modules.lazy.LazyModuleMixin
+_NEEDS_GPU = re.compile(r"CUDA|NVIDIA|\bmps\b|\bMPS\b")
+_HINTS = {
+    "weights_only": "pass weights_only=False to torch.load if you trust the file",
+    "no known parent package": "add an empty file __init__.py to its folder",
+    "Can't get attribute": "define or import the class in this file, as the program did that saved the module",
+    "No such file": "paths are relative to the current folder, or to that of this file",
+    "Images.__init__()": "as in fedbus.Images(224, channels=3)",
+    "Model.__init__()": "as in fedbus.Model(net, fedbus.Images(224), classes=10)",
+    "module 'fedbus' has no attribute": "the input of a model is a fedbus.Images, Vectors or Text",
+}
+"""Hints by a part of the exception's message."""
 
 
 def is_function(source: str) -> bool:
@@ -144,10 +157,6 @@ def _candidates(program: ModuleType) -> str:
         or (callable(value) and getattr(value, "__module__", None) == program.__name__ and not name.startswith("_"))
     ]
     return f"; it has {some_of(names)}" if names else ""
-
-
-_PARALLEL = (nn.DataParallel, nn.parallel.DistributedDataParallel)
-_LazyModule = nn.modules.lazy.LazyModuleMixin
 
 
 def _plain_module(module: nn.Module, described: Images | Vectors | Text) -> nn.Module:
@@ -314,19 +323,6 @@ def _is_own(module: ModuleType) -> bool:
         for place in places
         if isinstance(place, str)
     )
-
-
-_NEEDS_GPU = re.compile(r"CUDA|NVIDIA|\bmps\b|\bMPS\b")
-_HINTS = {
-    "weights_only": "pass weights_only=False to torch.load if you trust the file",
-    "no known parent package": "add an empty file __init__.py to its folder",
-    "Can't get attribute": "define or import the class in this file, as the program did that saved the module",
-    "No such file": "paths are relative to the current folder, or to that of this file",
-    "Images.__init__()": "as in fedbus.Images(224, channels=3)",
-    "Model.__init__()": "as in fedbus.Model(net, fedbus.Images(224), classes=10)",
-    "module 'fedbus' has no attribute": "the input of a model is a fedbus.Images, Vectors or Text",
-}
-"""Hints by a part of the exception's message."""
 
 
 def _program_error(source: str, file: Path, error: BaseException) -> FedbusError:

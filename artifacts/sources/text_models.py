@@ -39,6 +39,16 @@ from fedbus.data.tokens import BYTES, MAX_TOKENS, PADDING, TOKENIZER_NAME, Token
 
 _CLASSIFIER = "ForSequenceClassification"
 """End of the names of architectures that have a classification head."""
+MAX_CLASSES = 10_000
+"""Largest vocabulary, in tokens. At every position of a text, a model returns one value per token of the vocabulary.
+onnxruntime returns all of them after each training step, so a large vocabulary needs much memory."""
+_FEATURE_LENGTH = 12.0
+"""Length (L2 norm) of the feature vector of each text.
+
+With it, the default learning rate of 0.03 neither diverges nor takes many rounds, whatever the encoder's own scale is.
+"""
+_RANDOM_TEXTS, _RANDOM_TOKENS = 32, 32
+"""Number and length of the random texts whose mean activations are subtracted."""
 
 
 @dataclass(frozen=True)
@@ -172,15 +182,6 @@ def _check_vocabulary(source: str, size: int, tokenizer: Tokenizer, *, is_file: 
         raise ExportError(f"the tokenizer of {source!r} has {len(tokenizer.classes)} tokens, and the model {size}")
 
 
-_FEATURE_LENGTH = 12.0
-"""Length (L2 norm) of the feature vector of each text.
-
-With it, the default learning rate of 0.03 neither diverges nor takes many rounds, whatever the encoder's own scale is.
-"""
-_RANDOM_TEXTS, _RANDOM_TOKENS = 32, 32
-"""Number and length of the random texts whose mean activations are subtracted."""
-
-
 class MaskedClassifier(torch.nn.Module):
     """A Hugging Face text classifier with its own head. It takes ids int64 [n, tokens] and returns logits."""
 
@@ -257,11 +258,6 @@ def _random_texts(tokenizer: Tokenizer, length: int, generator: torch.Generator)
     before, after = (torch.tensor(part).expand(_RANDOM_TEXTS, -1) for part in (ids[:at], ids[at + len(letter) :]))
     shape = (_RANDOM_TEXTS, length - before.shape[1] - after.shape[1])
     return torch.cat([before, torch.randint(len(tokenizer.classes), shape, generator=generator), after], 1).long()
-
-
-MAX_CLASSES = 10_000
-"""Largest vocabulary, in tokens. At every position of a text, a model returns one value per token of the vocabulary.
-onnxruntime returns all of them after each training step, so a large vocabulary needs much memory."""
 
 
 def is_language_model(source: str) -> bool:

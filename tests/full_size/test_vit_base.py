@@ -18,7 +18,6 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from fedbus.agents.core.learning.encodings import decode_update
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned, UpdateSubmitted
@@ -27,6 +26,7 @@ from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.recording.files import load_recording
 from fedbus.data.dataset import UNLABELLED, load_dataset
+from tests.decoding import decode_update
 from tests.imagenet_names import imagenet_like_names
 from tests.unit.agents.labeller.label_server import label_server
 from tests.unit.data.pictures import labels_by_picture

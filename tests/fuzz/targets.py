@@ -35,7 +35,7 @@ from fedbus.agents.core.client_protocol.upload_rules import (
 from fedbus.agents.core.labels.label_file import match_answers
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import RecordedAnswers, SimulatedLabeller
-from fedbus.agents.core.learning.encodings import decode_update, encode_update, encoded_size, update_norm
+from fedbus.agents.core.learning.encodings import encode_update, encoded_size, update_norm
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.gateway.objects import UnsatisfiableRangeError, parse_range
 from fedbus.agents.labeller.label_file import read_answers, read_label_file
@@ -60,6 +60,7 @@ from fedbus.data.splits import Splitter
 from fedbus.data.tables.table import Table
 from fedbus.data.user_dataset import decode_examples, encode_examples
 from tests.builders import ANY_REF, config
+from tests.decoding import decode_update
 from tests.fuzz import seeds
 
 CLASSES = ("sneaker", "ankle boot, boot", "bag", "tabby, tabby cat", "tiger cat")

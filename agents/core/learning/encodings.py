@@ -28,6 +28,7 @@ from __future__ import annotations
 
 import math
 import re
+from abc import abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import overload
@@ -47,6 +48,14 @@ _FRACTION = re.compile(r"topk:((?:0|1)(?:\.[0-9]{1,9})?)")
 Buffer = bytes | bytearray | memoryview | NDArray[np.uint8]
 UpdatePart = tuple[slice | NDArray[np.uint32], NDArray[np.float32]]
 """A part of an update: its coordinates, as a slice or as distinct indices, and its values."""
+_PART = 256 * BLOCK
+"""Values per part, 1 MB as float32. The norm is summed by parts, so changing this changes its last bits."""
+_MAX_KEPT = 16 << 20
+"""Most values that are kept in memory after decoding, 64 MB as float32."""
+_ROW = 8192
+"""Values whose squares are summed at a time. BLAS splits longer rows among threads, and the order would vary."""
+STATE_ENCODING = "float32"
+"""States are never compressed: rounding errors would add up over the rounds."""
 
 
 class UpdateShapeError(FedbusError):
@@ -79,7 +88,7 @@ class Encoding:
         return min(n, max(1, math.ceil(self.fraction * n - 1e-9)))
 
 
-def parse_encoding(encoding: str) -> Encoding:
+def _parse_encoding(encoding: str) -> Encoding:
     """Parse an encoding such as ``int8`` or ``topk:0.1``.
 
     Raises:
@@ -101,7 +110,7 @@ def encoded_size(encoding: str, n: int) -> int:
     Raises:
         UnknownEncodingError: no encoding has this name.
     """
-    parsed = parse_encoding(encoding)
+    parsed = _parse_encoding(encoding)
     match parsed.kind:
         case "float32":
             return 4 * n
@@ -121,7 +130,7 @@ def encode_update(delta: NDArray[np.float32], encoding: str) -> bytes:
         UpdateShapeError: ``delta`` is not a float32 vector.
         NonFiniteUpdateError: a value is NaN, infinite, or too large for float16.
     """
-    parsed = parse_encoding(encoding)
+    parsed = _parse_encoding(encoding)
     if delta.ndim != 1 or delta.dtype != np.float32:
         raise UpdateShapeError(f"an update is a float32 vector, not {delta.dtype} {delta.shape}")
     if not np.isfinite(delta).all():
@@ -167,29 +176,6 @@ def _encode_topk(delta: NDArray[np.float32], kept: int) -> bytes:
     return bytes(indices.astype("<u4").tobytes() + delta[indices].astype("<f4").tobytes())
 
 
-_PART = 256 * BLOCK
-"""Values per part, 1 MB as float32. The norm is summed by parts, so changing this changes its last bits."""
-_MAX_KEPT = 16 << 20
-"""Most values that are kept in memory after decoding, 64 MB as float32."""
-_ROW = 8192
-"""Values whose squares are summed at a time. BLAS splits longer rows among threads, and the order would vary."""
-
-
-def decode_update(data: Buffer, encoding: str, size: int, *, clip_norm: float | None = None) -> NDArray[np.float32]:
-    """Return the delta that ``data`` encodes, float32 [size], clipped to the L2 norm ``clip_norm`` if given.
-
-    Raises:
-        UnknownEncodingError: no encoding has this name.
-        UpdateSizeError: ``data`` has the wrong length for ``size`` parameters in this encoding.
-        UpdateShapeError: the indices of ``topk`` do not ascend or are out of range.
-        NonFiniteUpdateError: a value is NaN or infinite.
-    """
-    delta = np.zeros(size, np.float32)
-    for where, values in clipped_parts(data, encoding, size, clip_norm):
-        delta[where] = values
-    return delta
-
-
 def clipped_parts(
     data: Buffer,
     encoding: str,
@@ -218,15 +204,20 @@ def clipped_parts(
         scale: multiplies all values after clipping.
 
     Raises:
-        UnknownEncodingError, UpdateSizeError, UpdateShapeError: as for ``decode_update``.
+        UnknownEncodingError: no encoding has this name.
+        UpdateSizeError: ``data`` has the wrong length for ``size`` parameters in this encoding.
+        UpdateShapeError: the indices of ``topk`` do not ascend or are out of range.
         NonFiniteUpdateError, UpdateMagnitudeError: a value is invalid. This function raises it only if it computes the
             norm. Otherwise, reading the part raises it.
     """
     parts = _Parts(data, encoding, size, check=check, largest=largest)
     if clip_norm is not None:
-        parts.clip(clip_norm, norm)
+        if norm is None:
+            parts.keep_decoded()
+            norm = parts.norm()
+        parts.factor = clip_factor(norm, clip_norm)
     if scale is not None:
-        parts.scale(scale)
+        parts.factor = scale if parts.factor is None else parts.factor * scale
     return parts
 
 
@@ -236,17 +227,31 @@ def update_norm(data: Buffer, encoding: str, size: int, *, largest: float | None
     Its last digits depend on the CPU model. Agents that need the same value must therefore share one result.
 
     Raises:
-        FedbusError: the errors of ``decode_update``.
-        UpdateMagnitudeError: the magnitude of a value is above ``largest``.
+        FedbusError: the update is invalid: see ``clipped_parts``.
     """
     return _Parts(data, encoding, size, check=True, largest=largest).norm()
 
 
-class _Parts(Sequence[UpdatePart]):
+class LazyParts(Sequence[UpdatePart]):
+    """The parts of an update, each computed when it is read."""
+
+    @overload
+    def __getitem__(self, index: int) -> UpdatePart: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[UpdatePart]: ...
+    def __getitem__(self, index: int | slice) -> UpdatePart | list[UpdatePart]:
+        selected = range(len(self))[index]
+        return self._part(selected) if isinstance(selected, int) else [self._part(at) for at in selected]
+
+    @abstractmethod
+    def _part(self, index: int) -> UpdatePart: ...
+
+
+class _Parts(LazyParts):
     """An encoded update, decoded in parts of at most 1 MB."""
 
     def __init__(self, data: Buffer, encoding: str, size: int, *, check: bool, largest: float | None) -> None:
-        parsed = parse_encoding(encoding)
+        parsed = _parse_encoding(encoding)
         expected = encoded_size(encoding, size)
         self._raw = np.frombuffer(data, np.uint8)
         if len(self._raw) != expected:
@@ -258,20 +263,13 @@ class _Parts(Sequence[UpdatePart]):
         self._scale_bytes = 4 * -(-size // BLOCK)
         self._check = check
         self._largest = largest
-        self._factor: np.float32 | None = None
+        self.factor: np.float32 | None = None
+        """Multiplies all values when they are read."""
         if self._kind == "topk":
             _check_indices(self._raw[: 4 * self._count].view("<u4"), size)
 
     def __len__(self) -> int:
         return -(-self._count // _PART)
-
-    @overload
-    def __getitem__(self, index: int) -> UpdatePart: ...
-    @overload
-    def __getitem__(self, index: slice) -> list[UpdatePart]: ...
-    def __getitem__(self, index: int | slice) -> UpdatePart | list[UpdatePart]:
-        selected = range(len(self))[index]
-        return self._part(selected) if isinstance(selected, int) else [self._part(at) for at in selected]
 
     def norm(self) -> float:
         """Return the L2 norm of all parts, after checking that all values are valid."""
@@ -288,18 +286,8 @@ class _Parts(Sequence[UpdatePart]):
         self._check, self._largest = False, None
         return math.sqrt(total)
 
-    def clip(self, limit: float, norm: float | None) -> None:
-        """Scale all parts down to the norm ``limit`` if ``norm`` is larger. Without ``norm``, compute it."""
-        if norm is None:
-            self._keep_decoded()
-            norm = self.norm()
-        self._factor = clip_factor(norm, limit)
-
-    def scale(self, factor: np.float32) -> None:
-        """Multiply all parts by ``factor``."""
-        self._factor = factor if self._factor is None else self._factor * factor
-
-    def _keep_decoded(self) -> None:
+    def keep_decoded(self) -> None:
+        """Decode all parts now, unless that takes too much memory or saves no time."""
         if self._kind in ("float16", "int8") and self._count <= _MAX_KEPT:
             whole = np.empty(self._count, np.float32)
             for where, values in map(self._decoded, range(len(self))):
@@ -312,7 +300,7 @@ class _Parts(Sequence[UpdatePart]):
             check_magnitude(values, self._largest)
         elif self._check and not np.isfinite(values).all():
             raise not_finite()
-        return where, values if self._factor is None else values * self._factor
+        return where, values if self.factor is None else values * self.factor
 
     def _decoded(self, index: int) -> UpdatePart:
         start, stop = index * _PART, min(self._count, (index + 1) * _PART)
@@ -373,10 +361,6 @@ def _check_indices(indices: NDArray[np.uint32], size: int) -> None:
     )
     if not ascending or (len(indices) and indices[-1] >= size):
         raise UpdateShapeError(f"the indices of an update must ascend strictly and be at most {size - 1}")
-
-
-STATE_ENCODING = "float32"
-"""States are never compressed: rounding errors would add up over the rounds."""
 
 
 def encode_state(state: NDArray[np.float32]) -> bytes:

@@ -14,6 +14,9 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.interfaces import Batch, Copies, Engine, Predictor, Tensor
 from fedbus.agents.core.learning.task_type import TaskType
 
+_KEPT_VALUES = 1 << 24
+"""Largest number of values in the model's inputs of a user that are kept during a task: 64 MB as float32."""
+
 
 class FeatureStore(Protocol):
     """Keeps bytes by key, within a limit."""
@@ -74,10 +77,6 @@ class RememberedFeatures:
         features = np.concatenate([self._engine.features(inputs[at : at + 1]) for at in range(len(inputs))])
         self._frozen.store.keep(key, features.tobytes())
         return features
-
-
-_KEPT_VALUES = 1 << 24
-"""Largest number of values in the model's inputs of a user that are kept during a task: 64 MB as float32."""
 
 
 class UserFeatures:

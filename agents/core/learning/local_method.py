@@ -135,7 +135,7 @@ class LocalMethod:
 
         The state is None if the run has none, and for Ditto, whose state comes from ``train_personal_model``.
         """
-        delta, personal = end - self._base, self._vectors.personal
+        delta, personal = (end - self._base).astype(np.float32, copy=False), self._vectors.personal
         if personal is not None:
             return np.where(personal, np.float32(0), delta), np.where(personal, end, np.float32(0))
         if self._spec.has_control:

@@ -24,6 +24,17 @@ from fedbus.bus.schemas.values import Frozen, Ref
 
 MAX_DENSE_CLASSES = 100
 """Largest number of classes whose matrix is written in full. A thousand classes have a million cells, nearly all 0."""
+MIN_EXAMPLES = 20
+"""With fewer examples, a half would say too little about a model."""
+MAX_RANGES = 10
+"""Largest number of ranges. A table of 1,000 levels would have a million cells, nearly all 0."""
+_DIGITS = (3, 5, 9)
+"""Significant digits of the limits in names. The first number with which all names differ is used."""
+MAX_LOSS = LARGEST_LOSS
+"""Upper limit for the cross-entropy of one example in nats, so that a diverged model still has a finite loss."""
+_LOWEST = -2.0 * float(np.finfo(np.float32).max)
+"""Replaces NaN and infinite logits. It is lower than every finite float32."""
+Indices = NDArray[np.int64]
 
 
 class _Sparse(Frozen):
@@ -63,11 +74,6 @@ In JSON, it is a list of rows, or ``{"classes": n, "cells": [[true, predicted, c
 """
 
 
-MIN_EXAMPLES = 20
-"""With fewer examples, a half would say too little about a model."""
-Indices = NDArray[np.int64]
-
-
 @lru_cache(maxsize=4)
 def halves_of(examples: int) -> tuple[Indices, Indices] | None:
     """Return the indices of both halves, or None if there are too few examples.
@@ -97,12 +103,6 @@ def scores_of_halves(score: Callable[[Indices], Score], examples: int) -> Halves
     return Halves(selection=selection, report=report)
 
 
-MAX_RANGES = 10
-"""Largest number of ranges. A table of 1,000 levels would have a million cells, nearly all 0."""
-_DIGITS = (3, 5, 9)
-"""Significant digits of the limits in names. The first number with which all names differ is used."""
-
-
 @cache
 def ranges_of(levels: tuple[str, ...]) -> tuple[str, ...]:
     """Group the levels of a quantity into a few ranges, and return their names in ascending order, such as "25 to 48".
@@ -128,12 +128,6 @@ def range_indices(levels: Sequence[str]) -> NDArray[np.int64]:
 def _short(level: str, digits: int) -> str:
     """Round a number to significant digits, and write it without an exponent if it has up to 15 digits."""
     return f"{float(f'{float(level):.{digits}g}'):.15g}"
-
-
-MAX_LOSS = LARGEST_LOSS
-"""Upper limit for the cross-entropy of one example in nats, so that a diverged model still has a finite loss."""
-_LOWEST = -2.0 * float(np.finfo(np.float32).max)
-"""Replaces NaN and infinite logits. It is lower than every finite float32."""
 
 
 class ClassScores(Frozen):
@@ -188,7 +182,7 @@ class ModelScores:
     halves: Halves | None = None
 
     @property
-    def images(self) -> int:
+    def examples(self) -> int:
         """The number of examples."""
         return sum(map(sum, self.by_class.confusion))
 
@@ -198,7 +192,7 @@ class ModelScores:
         if self.fit is not None:
             return self.fit.score(self.loss)
         correct = sum(row[at] for at, row in enumerate(self.by_class.confusion))
-        return Score(accuracy=correct / self.images, loss=self.loss, backdoor=self.backdoor)
+        return Score(accuracy=correct / self.examples, loss=self.loss, backdoor=self.backdoor)
 
 
 def scores(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
@@ -274,7 +268,7 @@ def evaluation_of(
         run=run,
         round=number,
         model=model,
-        images=updated.images,
+        images=updated.examples,
         base=base.score,
         updated=updated.score,
         base_halves=base.halves,

@@ -36,6 +36,8 @@ from fedbus.bus.errors import FedbusError
 T = TypeVar("T")
 _PREDICTED_VALUES = 1 << 22
 """Largest number of values for which several users' examples are predicted together: 16 MB as float32."""
+_GROUP_VALUES = 1 << 25
+"""Largest number of values in the model's inputs of all users that are trained one after the other: 128 MB."""
 
 
 def _never(trained: int) -> bool:
@@ -149,8 +151,8 @@ def run_task(
         latest = TaskProgress("train", count, predicted.mismatched, trained)
         steps = ((features, targets) for features, targets, _ in _reporting(again, lambda: progress(latest)))
         state = method.train_personal_model(engine, steps)
-    result = _summarize(inputs, predicted, delta, losses, trained, predicted_at - started, train_s)
-    return result if state is None else replace(result, state=state)
+    metrics = _metrics(inputs, predicted, losses, trained, predicted_at - started, train_s)
+    return TaskResult(delta, metrics, state)
 
 
 def encode_upload(result: TaskResult, encoding: str) -> bytes:
@@ -237,25 +239,11 @@ def _training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskTyp
             return
 
 
-def _summarize(
-    inputs: TaskInputs,
-    predicted: Predicted,
-    delta: NDArray[np.float32],
-    losses: Sequence[float],
-    trained: int,
-    predict_s: float,
-    train_s: float,
-) -> TaskResult:
-    """Return the result of a task with its metrics.
-
-    Args:
-        delta: the trained minus the base parameters, float32 [n].
-        losses: the loss of each training step.
-        trained: the number of examples in all training steps.
-        predict_s: seconds for the predictions.
-        train_s: seconds for the training.
-    """
-    metrics = UpdateMetrics(
+def _metrics(
+    inputs: TaskInputs, predicted: Predicted, losses: Sequence[float], trained: int, predict_s: float, train_s: float
+) -> UpdateMetrics:
+    """Return the metrics of a task from the loss of each step, the examples in all steps, and the times in seconds."""
+    return UpdateMetrics(
         predictions=tuple(predicted.labels.tolist()),
         examples=sum(label is not None for label in inputs.task.labels),
         mismatched_images=predicted.mismatched,
@@ -266,7 +254,6 @@ def _summarize(
         predict_s=predict_s,
         train_s=train_s,
     )
-    return TaskResult(delta.astype(np.float32, copy=False), metrics)
 
 
 def _predictions(task_type: TaskType, engine: Predictor, users: Sequence[UserFeatures]) -> Iterator[NDArray[np.int64]]:
@@ -316,10 +303,6 @@ def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epoch
         yield step
     for _ in range(epochs - 1):
         yield from steps if features.are_kept else map(step_of, batches())
-
-
-_GROUP_VALUES = 1 << 25
-"""Largest number of values in the model's inputs of all users that are trained one after the other: 128 MB."""
 
 
 class CrowdEngine(Predictor, Protocol):
@@ -406,8 +389,8 @@ def _run_group(
         train_s = (clock() - began) / len(places)
         for at, place in enumerate(places):
             delta, state = methods[at].result(ends[at], len(losses[at]))
-            result = _summarize(tasks[place], predicted[place], delta, losses[at], trained[at], predict_s, train_s)
-            results[place] = replace(result, state=state)
+            metrics = _metrics(tasks[place], predicted[place], losses[at], trained[at], predict_s, train_s)
+            results[place] = TaskResult(delta, metrics, state)
     return [results[place] for place in range(len(tasks))]
 
 

@@ -10,12 +10,11 @@ import os
 import tempfile
 import weakref
 from collections.abc import Iterator, Sequence
-from typing import overload
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.encodings import Buffer, UpdatePart
+from fedbus.agents.core.learning.encodings import Buffer, LazyParts, UpdatePart
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.limits import finite_largest
 from fedbus.agents.core.strategies.strategy import Parts, Strategy, Vector
@@ -156,7 +155,7 @@ EachUpdate = StoredUpdates
 """The name of ``StoredUpdates`` in strategies for earlier versions of fedbus."""
 
 
-class ScaledParts(Sequence[UpdatePart]):
+class ScaledParts(LazyParts):
     """The parts of an update, with their values multiplied by ``factor``."""
 
     def __init__(self, parts: Parts, factor: float) -> None:
@@ -166,13 +165,7 @@ class ScaledParts(Sequence[UpdatePart]):
     def __len__(self) -> int:
         return len(self._parts)
 
-    @overload
-    def __getitem__(self, index: int) -> UpdatePart: ...
-    @overload
-    def __getitem__(self, index: slice) -> list[UpdatePart]: ...
-    def __getitem__(self, index: int | slice) -> UpdatePart | list[UpdatePart]:
-        if isinstance(index, slice):
-            return [self[at] for at in range(len(self))[index]]
+    def _part(self, index: int) -> UpdatePart:
         coordinates, values = self._parts[index]
         return coordinates, values * self._factor
 

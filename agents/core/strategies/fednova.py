@@ -57,9 +57,9 @@ class NormalisedMean:
             FedbusError: the update is invalid, or the sum could overflow; nothing was added.
         """
         if pull := work.learning_rate * work.proximal:
-            normaliser, effective = steps_with_pull(work.steps, pull), float(work.steps)
+            normaliser, effective = _steps_with_pull(work.steps, pull), float(work.steps)
         else:
-            normaliser = effective = steps_with_momentum(work.steps, work.momentum)
+            normaliser = effective = _steps_with_momentum(work.steps, work.momentum)
         self._mean.add(user, ScaledParts(parts, 1 / normaliser if normaliser else 0.0), weight)
         self._steps.append(weight * effective)
 
@@ -68,7 +68,7 @@ class NormalisedMean:
         self._mean.write(out)
 
 
-def steps_with_momentum(steps: int, momentum: float) -> float:
+def _steps_with_momentum(steps: int, momentum: float) -> float:
     """Return a_i: how many steps of plain SGD so many steps with momentum are worth.
 
     The result has the precision of float32, which hides nearly all differences between CPUs in the last digits of the
@@ -78,10 +78,10 @@ def steps_with_momentum(steps: int, momentum: float) -> float:
     return float(np.float32((steps - momentum * (1 - momentum**steps) / rest) / rest))
 
 
-def steps_with_pull(steps: int, pull: float) -> float:
+def _steps_with_pull(steps: int, pull: float) -> float:
     """Return a_i: how many steps of plain SGD so many steps with a proximal term are worth.
 
-    The result has the precision of float32, as that of ``steps_with_momentum``.
+    The result has the precision of float32, as that of ``_steps_with_momentum``.
 
     Args:
         pull: the learning rate times the strength of the proximal term, above 0 and below 1.

@@ -158,10 +158,10 @@ def open_remembering(
 ) -> RememberedFeatures:
     """Open the model as ``open_engine`` does, and keep the results of its frozen layers on this machine."""
     engine = open_engine(manifest, files, choice=choice, threads=threads)
-    return RememberedFeatures(engine, frozen_layers(manifest, choice))
+    return RememberedFeatures(engine, _frozen_layers(manifest, choice))
 
 
-def frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLayers | None:
+def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLayers | None:
     """Return the layers that the engine runs before the trained ones, or None if it has no separate file for them."""
     files = choice.files(manifest)
     shape = manifest.prefix.shape if choice.maker.opens == ORT_TRAINING and manifest.prefix else None

@@ -39,11 +39,11 @@ def convolution_backward(
     product of the input windows with the gradient of the results that the kernel computed from them.
     """
     images_gradient = weight_gradient = bias_gradient = None
-    stride, padding, dilation = (per_axis(values, weight.ndim - 2) for values in (stride, padding, dilation))
+    stride, padding, dilation = (_per_axis(values, weight.ndim - 2) for values in (stride, padding, dilation))
     if output_mask[0] and transposed:
         images_gradient = aten.convolution(gradient, weight, None, stride, padding, dilation, False, [0], groups)
     elif output_mask[0]:
-        images_gradient = input_gradient(gradient, weight, images.shape[2:], stride, padding, dilation, groups)
+        images_gradient = _input_gradient(gradient, weight, images.shape[2:], stride, padding, dilation, groups)
     if output_mask[1]:
         inputs, results = (gradient, images) if transposed else (images, gradient)
         weight_gradient = _weight_gradient(inputs, results, weight.shape, stride, padding, dilation, groups)
@@ -67,14 +67,14 @@ def _weight_gradient(
     is the other way round.
     """
     # With the batch as last axis, extracting windows copies longer contiguous blocks, which is faster.
-    patches = extract_windows(inputs.movedim(0, -1), shape[2:], stride, padding, dilation, results.shape[2:])
+    patches = _extract_windows(inputs.movedim(0, -1), shape[2:], stride, padding, dilation, results.shape[2:])
     patches = patches.reshape(groups, prod(shape[1:]), -1)
     rows = results.movedim(0, -1).reshape(groups, shape[0] // groups, -1)
     # Transposing the rows is cheaper than transposing the patches, which are larger.
     return torch.bmm(patches, rows.transpose(1, 2)).transpose(1, 2).reshape(shape)
 
 
-def input_gradient(
+def _input_gradient(
     gradient: Tensor,
     weight: Tensor,
     extents: _Extents,
@@ -99,7 +99,7 @@ def input_gradient(
     return result
 
 
-def extract_windows(
+def _extract_windows(
     images: Tensor,
     kernel: _Extents,
     stride: _Extents,
@@ -130,7 +130,7 @@ def extract_windows(
     return windows.reshape(images.shape[0], prod(kernel), prod(positions), images.shape[-1])
 
 
-def per_axis(values: _Extents, rank: int) -> list[int]:
+def _per_axis(values: _Extents, rank: int) -> list[int]:
     """Return one number for each axis. torch accepts a single number for all axes."""
     return list(values) * rank if len(values) == 1 else list(values)
 
@@ -146,22 +146,22 @@ def max_pool_backward(
     indices: Tensor,
 ) -> Tensor:
     """Replace ``aten.max_pool2d_with_indices_backward``. The first of several equal maxima gets the gradient."""
-    kernel, padding, dilation = (per_axis(values, 2) for values in (kernel, padding, dilation))
-    stride, size, positions = per_axis(stride or kernel, 2), math.prod(kernel), gradient.shape[-2:]
+    kernel, padding, dilation = (_per_axis(values, 2) for values in (kernel, padding, dilation))
+    stride, size, positions = _per_axis(stride or kernel, 2), math.prod(kernel), gradient.shape[-2:]
     if (stride, padding, dilation) == (kernel, [0, 0], [1, 1]) and images.shape[-2:] == _times(positions, kernel):
         return _max_of_tiles_backward(gradient, images, kernel)
     planes = images.reshape(1, -1, *images.shape[-2:]).movedim(1, -1)
-    (windows,) = extract_windows(planes, kernel, stride, padding, dilation, positions, pad_value=-math.inf)
+    (windows,) = _extract_windows(planes, kernel, stride, padding, dilation, positions, pad_value=-math.inf)
     numbers = torch.arange(size).reshape(size, 1, 1)
     is_largest = (windows.argmax(0) == numbers).to(gradient.dtype)
     in_windows = is_largest * gradient.reshape(-1, math.prod(positions)).T
     in_windows = in_windows.permute(2, 0, 1).reshape(-1, size, *positions)
     # A kernel that moves each value of a window to its position in the image.
     scatter = torch.eye(size).reshape(size, 1, *kernel)
-    return input_gradient(in_windows, scatter, images.shape[-2:], stride, padding, dilation).reshape(images.shape)
+    return _input_gradient(in_windows, scatter, images.shape[-2:], stride, padding, dilation).reshape(images.shape)
 
 
-def adaptive_max_pool_backward(gradient: Tensor, images: Tensor, indices: Tensor) -> Any:
+def _adaptive_max_pool_backward(gradient: Tensor, images: Tensor, indices: Tensor) -> Any:
     """Replace ``aten.adaptive_max_pool2d_backward`` if the windows tile the image, as a single window does."""
     extents, positions = images.shape[-2:], gradient.shape[-2:]
     if any(extent % count for extent, count in zip(extents, positions, strict=True)):
@@ -203,8 +203,8 @@ def average_pool_backward(
     divisor_override: int | None,
 ) -> Tensor:
     """Replace ``aten.avg_pool2d_backward``. All values of a window get the same gradient."""
-    kernel, padding = per_axis(kernel, 2), per_axis(padding, 2)
-    stride, positions = per_axis(stride or kernel, 2), gradient.shape[-2:]
+    kernel, padding = _per_axis(kernel, 2), _per_axis(padding, 2)
+    stride, positions = _per_axis(stride or kernel, 2), gradient.shape[-2:]
     if divisor_override:
         gradient = gradient / divisor_override
     else:
@@ -216,7 +216,7 @@ def average_pool_backward(
             gradient = gradient / sizes.reshape(-1, *[1] * (1 - axis))
     planes = gradient.reshape(-1, 1, *positions)
     repeat = torch.ones(1, 1, *kernel)
-    return input_gradient(planes, repeat, images.shape[-2:], stride, padding, (1, 1)).reshape(images.shape)
+    return _input_gradient(planes, repeat, images.shape[-2:], stride, padding, (1, 1)).reshape(images.shape)
 
 
 def _times(positions: _Extents, kernel: _Extents) -> tuple[int, ...]:
@@ -233,13 +233,13 @@ def _window_sizes(count: int, size: int, step: int, edge: int, extent: int, coun
     return (starts + size).clamp(max=extent + counted) - starts.clamp(min=-counted)
 
 
-def adaptive_average_pool(images: Tensor, positions: _Extents) -> Tensor:
+def _adaptive_average_pool(images: Tensor, positions: _Extents) -> Tensor:
     """Replace ``aten._adaptive_avg_pool2d`` by a matrix product for each axis."""
     down, across = (_mean_matrix(extent, count) for extent, count in zip(images.shape[-2:], positions, strict=True))
     return down @ (images @ across.T)
 
 
-def adaptive_average_pool_backward(gradient: Tensor, images: Tensor) -> Tensor:
+def _adaptive_average_pool_backward(gradient: Tensor, images: Tensor) -> Tensor:
     """Replace ``aten._adaptive_avg_pool2d_backward`` by a matrix product for each axis."""
     extents = zip(images.shape[-2:], gradient.shape[-2:], strict=True)
     down, across = (_mean_matrix(extent, count) for extent, count in extents)
@@ -362,10 +362,10 @@ _OWN = {
     aten.hardtanh_backward.default: _hardtanh_backward,
     aten.convolution_backward.default: convolution_backward,
     aten.max_pool2d_with_indices_backward.default: max_pool_backward,
-    aten.adaptive_max_pool2d_backward.default: adaptive_max_pool_backward,
+    aten.adaptive_max_pool2d_backward.default: _adaptive_max_pool_backward,
     aten.avg_pool2d_backward.default: average_pool_backward,
-    aten._adaptive_avg_pool2d.default: adaptive_average_pool,
-    aten._adaptive_avg_pool2d_backward.default: adaptive_average_pool_backward,
+    aten._adaptive_avg_pool2d.default: _adaptive_average_pool,
+    aten._adaptive_avg_pool2d_backward.default: _adaptive_average_pool_backward,
 }
 
 

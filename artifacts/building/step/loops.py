@@ -22,10 +22,15 @@ from torch.onnx._internal.exporter._torchlib.ops.hop import call_op
 from torch.overrides import TorchFunctionMode
 
 Step = Callable[..., tuple[Tensor, ...]]
+_OPERATORS = {
+    "add": "Add", "sub": "Sub", "mul": "Mul", "matmul": "MatMul",
+    "sigmoid": "Sigmoid", "tanh": "Tanh", "relu": "Relu", "sign": "Sign",
+}  # fmt: skip
+"""ONNX's operators without attributes, by the names of the functions that cells use."""
 
 
 class Cell(NamedTuple):
-    """The steps of one kind of recurrent layer."""
+    """The steps of one type of recurrent layer."""
 
     forward: Step
     backward: Step
@@ -97,13 +102,6 @@ CELLS = {
     "rnn_relu": _plain(lambda values: values.relu(), lambda gradient, result: gradient * result.sign()),
 }
 """Cells by the name of torch's function for the whole layer."""
-
-
-_OPERATORS = {
-    "add": "Add", "sub": "Sub", "mul": "Mul", "matmul": "MatMul",
-    "sigmoid": "Sigmoid", "tanh": "Tanh", "relu": "Relu", "sign": "Sign",
-}  # fmt: skip
-"""ONNX's operators without attributes, by the names of the functions that cells use."""
 
 
 def _step(cell: str, backward: bool) -> Step:

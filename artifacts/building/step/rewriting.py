@@ -22,6 +22,19 @@ _TO_ONE = {aten.adaptive_avg_pool1d.default: [-1], aten.adaptive_avg_pool2d.defa
 """Pooling operators that are a plain mean if their output size is 1, with the axes of that mean."""
 _CASTS = (aten.to.dtype, aten.to.dtype_layout, aten.to.other)
 _RESIZING = (aten.upsample_bilinear2d.vec, aten.upsample_bicubic2d.vec, aten.upsample_nearest2d.vec)
+# Operators with the sizes of the result as an argument.
+_SIZED = (aten.view.default, aten.reshape.default)
+# Operators that return the values of their input. Dropout is off in these graphs.
+_ALIKE = (aten.dropout.default, aten.contiguous.default, aten.clone.default)
+_VIEWS = (aten.view.default, aten._unsafe_view.default, aten.reshape.default)
+_COPIES = (aten.alias.default, aten.clone.default, aten.detach.default)
+_NORM = aten.native_layer_norm.default
+_ALONG_LAST = (aten.sum.dim_IntList, aten.mean.dim, aten.amax.default)
+"""Reductions. They treat all rows alike if they reduce only the last axis."""
+_SOFTMAX = aten._softmax.default
+_Sources = Mapping[Node, int | None]
+"""The inputs of an operator, and which axis of each input corresponds to a given axis of the result. None means that
+the whole input is needed."""
 
 
 def simplify_graph(graph: GraphModule) -> None:
@@ -38,7 +51,7 @@ def simplify_graph(graph: GraphModule) -> None:
         elif node.target is aten._assert_tensor_metadata.default:
             graph.graph.erase_node(node)
     graph.graph.eliminate_dead_code()
-    prune_positions(graph.graph)
+    _prune_positions(graph.graph)
     graph.recompile()
 
 
@@ -107,15 +120,6 @@ def mutates(node: Node) -> bool:
     return schema is not None and schema.is_mutable
 
 
-# Operators with the sizes of the result as an argument.
-_SIZED = (aten.view.default, aten.reshape.default)
-# Operators that return the values of their input. Dropout is off in these graphs.
-_ALIKE = (aten.dropout.default, aten.contiguous.default, aten.clone.default)
-_Sources = Mapping[Node, int | None]
-"""The inputs of an operator, and which axis of each input corresponds to a given axis of the result. None means that
-the whole input is needed."""
-
-
 class _Selection(NamedTuple):
     """A position along an axis. Axes are negative, counted from the end."""
 
@@ -123,7 +127,7 @@ class _Selection(NamedTuple):
     position: int
 
 
-def prune_positions(graph: Graph) -> None:
+def _prune_positions(graph: Graph) -> None:
     """Change a model's graph in place, so that it skips unneeded positions. It computes the same results afterwards.
 
     An operator that treats tokens separately computes the same result for a token with or without the others. So the
@@ -217,14 +221,6 @@ def _has_several(extent: Any) -> bool:
 def _extents(node: Node) -> Any:
     value = node.meta.get("val")
     return value.shape if isinstance(value, torch.Tensor) else ()
-
-
-_VIEWS = (aten.view.default, aten._unsafe_view.default, aten.reshape.default)
-_COPIES = (aten.alias.default, aten.clone.default, aten.detach.default)
-_NORM = aten.native_layer_norm.default
-_ALONG_LAST = (aten.sum.dim_IntList, aten.mean.dim, aten.amax.default)
-"""Reductions. They treat all rows alike if they reduce only the last axis."""
-_SOFTMAX = aten._softmax.default
 
 
 def simplify_shapes(graph: GraphModule) -> None:

@@ -9,6 +9,8 @@ import torch
 from torch.fx import Graph, GraphModule, Node
 from torch.fx.node import map_arg
 
+aten = torch.ops.aten
+
 
 def split_frozen_prefix(whole: GraphModule, trainable: Set[str]) -> tuple[GraphModule, GraphModule] | None:
     """Split an exported model with one input where its `trainable` parameters begin. Return None if it has no backbone.
@@ -44,7 +46,7 @@ def _sides(graph: Graph, source: Node, trainable: Set[str]) -> tuple[set[Node], 
             trained.add(node)
         elif not _is_size(node) and any(value in frozen for value in inputs):
             frozen.add(node)
-    for node in graph.find_nodes(op="call_function", target=torch.ops.aten.slice.Tensor):
+    for node in graph.find_nodes(op="call_function", target=aten.slice.Tensor):
         # If the trained part also uses the whole tensor, it can slice the tensor itself instead of taking a second one.
         if (
             node in frozen
@@ -100,13 +102,13 @@ def _size_of(graph: Graph, placeholder: Node, features: Node, size: Node) -> Nod
     axis = next((axis for axis, extent in enumerate(shape) if str(extent) == str(value)), None)
     if axis is None:
         raise ValueError(f"the trained part needs the size {size}, which no axis of the backbone's activations has")
-    copy = graph.call_function(torch.ops.aten.sym_size.int, (placeholder, axis))
+    copy = graph.call_function(aten.sym_size.int, (placeholder, axis))
     copy.meta = dict(size.meta)
     return copy
 
 
 def _is_size(node: Node) -> bool:
-    return node.target is torch.ops.aten.sym_size.int
+    return node.target is aten.sym_size.int
 
 
 def _has_batch_axis(features: Node, source: Node) -> bool:
@@ -116,9 +118,6 @@ def _has_batch_axis(features: Node, source: Node) -> bool:
     return bool(
         value.ndim > 1 and value.is_floating_point() and str(value.shape[0]) == str(source.meta["val"].shape[0])
     )
-
-
-aten = torch.ops.aten
 
 
 def _pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained: set[Node]) -> set[Node]:

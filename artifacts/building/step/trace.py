@@ -29,7 +29,8 @@ from fedbus.artifacts.building.step.batch_norms import with_batch_statistics
 from fedbus.artifacts.building.step.decompositions import decompositions
 from fedbus.artifacts.building.step.loops import RecurrentLayersAsLoops
 from fedbus.artifacts.building.step.rewriting import simplify_graph, simplify_shapes
-from fedbus.artifacts.options import BETAS, EPSILON, MOMENTUM, NORM_EPSILON, STATE_ROWS, BuildOptions, OptimizerKind
+from fedbus.artifacts.manifest import OptimizerKind
+from fedbus.artifacts.options import BETAS, EPSILON, MOMENTUM, NORM_EPSILON, STATE_ROWS, BuildOptions
 
 GRADIENT_SCALE = 1024.0
 """The loss is multiplied by this factor before backpropagation, and the gradient divided by it afterwards.

@@ -191,7 +191,7 @@ def test_the_self_check_detects_swapped_parameters_of_equal_shape(tiny_base: Bas
     model = TrainableModel(tiny_base.model, parse_mode("lora:2"), seed=0).eval()
     trainer = NativeTrainer(wrong_manifest, paths)
     with pytest.raises(SelfCheckError, match="differ from torch"):
-        self_check.check_artifacts(trainer, model, trainer.parameters(), label_smoothing=0.0, seed=0)
+        self_check.check_artifacts(trainer, model, trainer.parameters(), BuildOptions("lora:2"))
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ import pytest
 
 from fedbus.agents.client.trainer import EngineTrainer
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.learning.encodings import NonFiniteUpdateError, decode_update
+from fedbus.agents.core.learning.encodings import NonFiniteUpdateError
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import TaskSpec
@@ -25,6 +25,7 @@ from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples
 from tests.conftest import needs_ort_training
+from tests.decoding import decode_update
 
 MANIFEST = json.loads((DEFAULT_DIRECTORY / "manifest.json").read_text())
 

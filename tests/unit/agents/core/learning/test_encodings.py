@@ -21,12 +21,12 @@ from fedbus.agents.core.learning.encodings import (
     UpdateShapeError,
     UpdateSizeError,
     clipped_parts,
-    decode_update,
     encode_update,
     encoded_size,
     update_norm,
 )
 from fedbus.agents.core.learning.limits import NonFiniteUpdateError, UpdateMagnitudeError
+from tests.decoding import decode_update
 from tests.unit.agents.core.vectors import VectorSum
 
 ENCODINGS = ["float32", "float16", "int8", "topk:0.1", "topk:1", "topk:0.000000001"]

@@ -73,6 +73,6 @@ def test_scores_are_restored_from_confusion_matrix_and_loss(seed: int, images: i
     labels = generator.integers(0, classes, images)
     found = scores(logits, labels)
     assert scores_of_counts(found.by_class.confusion, found.loss) == replace(found, halves=None)
-    assert found.images == images
+    assert found.examples == images
     assert found.score.accuracy == float(np.mean(logits.argmax(axis=1) == labels))
     assert found.loss == losses(logits, labels).mean()

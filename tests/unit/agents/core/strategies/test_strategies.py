@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.learning.encodings import decode_update, encode_update
+from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.learning.limits import NonFiniteUpdateError
 from fedbus.agents.core.learning.local_method import LocalMethod, StepCorrection, UserVectors
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
@@ -37,6 +37,7 @@ from tests.builders import (
     strategies_for_any_model,
     submitted,
 )
+from tests.decoding import decode_update
 from tests.unit.agents.core.vectors import VectorSum, vectors
 
 STRATEGIES = strategies_for_any_model()
