@@ -6,12 +6,14 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.runtime.run_control.settled_rounds import why_settled
+from fedbus.agents.core.rounds.open_runs import over, unknown
+from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunFinished, RunStarted
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.workers.retries import DeadLetterMalformedError, DeadLetterUnclaimedError, Retry
 
@@ -130,7 +132,7 @@ async def dlq_remove(
 
 async def _removed(bus: Bus, letter: DeadLetter) -> bool:
     """Remove a dead letter if a retry would be pointless, and print why. Return whether it was removed."""
-    if (reason := await why_settled(bus, letter)) is None:
+    if (reason := await _why_settled(bus, letter)) is None:
         return False
     await bus.settle(letter, reason)
     console.print(f"{letter.sequence} is obsolete and was removed: {reason}", soft_wrap=True)
@@ -155,3 +157,23 @@ def _with_sequence(letters: list[DeadLetter], sequence: int) -> list[DeadLetter]
     if matching := [letter for letter in letters if letter.sequence == sequence]:
         return matching
     raise DeadLetterUnknownError(f"there is no dead letter {sequence}", hint="fedbus dlq list shows all")
+
+
+async def _why_settled(bus: Bus, letter: DeadLetter) -> str | None:
+    """Return why a retry of this round request is pointless, or ``None`` if it may help.
+
+    A retry is pointless if the run has ended or does not exist, or if the dispatcher has planned the round since. The
+    result is also ``None`` for a dead letter of any other event.
+    """
+    stored = await bus.find(letter.subject) if letter.consumer == "dispatcher" else None
+    if stored is None or not isinstance(request := stored.event.data, RoundStarted):
+        return None
+    ended = await bus.find(events_of_type(RunFinished.TYPE, request.run))
+    if ended is not None and isinstance(ended.event.data, RunFinished):
+        return over(request.run, ended.event.data)
+    if await bus.find(filter_of(RoundPlanned, run=request.run, round=str(request.round))) is not None:
+        return f"round {request.round} of run {request.run} has started since"
+    # If the broker has lost events, the run may exist although its ``run.started`` is missing.
+    if await bus.find(events_of_type(RunStarted.TYPE, request.run)) is None and not bus.unreadable:
+        return unknown(request.run)
+    return None
