@@ -34,6 +34,7 @@ from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.cli.options import option_of
 from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.payload import EVERY_ROLE, live_messages, payloads
+from fedbus.bus.schemas.values import MAX_USERS
 
 FOLDER = Path(__file__).resolve().parent / "reference"
 ROOT = FOLDER.parents[1]
@@ -103,12 +104,13 @@ def code(value: object) -> str:
 
 # Settings of a run
 
-ABOUT_RUN_SETTINGS = """A run has the same settings and defaults in all commands, in the dashboard and in Python.
+ABOUT_RUN_SETTINGS = f"""A run has the same settings and defaults in all commands, in the dashboard and in Python.
 
 - The **key** names a setting in run files, in sweep files and for `fedbus fork --set`. A dot separates a table from its
-  setting: `training.epochs` is `epochs` under `[training]`, and `training={"epochs": 2}` in Python.
+  setting: `training.epochs` is `epochs` under `[training]`, and `training={{"epochs": 2}}` in Python.
 - The **option** belongs to the [commands](commands.md) that start runs. `--quorum` also takes a count of updates.
-  Repeat an option for each entry of a list."""
+  Repeat an option for each entry of a list.
+- A run has at most {MAX_USERS:,} users, unless `fedbus.simulate` trains them with `own_data`."""
 
 
 def run_settings() -> str:
@@ -125,12 +127,14 @@ def _run_setting(setting: Setting) -> tuple[str, ...]:
     if setting.choices:
         words = "one of " + ", ".join(map(code, setting.choices))
     elif setting.is_table:
-        words = "text, or a table with the keys below"
+        words = f"{code(setting.metavar)}, or a table with the keys below"
+    elif setting.value_type is str and setting.metavar:
+        words = code(setting.metavar)
     else:
         words = "path" if setting.value_type is Path else type_of(setting.adapter().json_schema()["anyOf"][0])
     default = setting.fixed_default
     shown = setting.default_text or code(json.dumps(default) if isinstance(default, bool) else default)
-    return code(setting.key), code(setting.option), cell(words), shown, cell(setting.help)
+    return code(setting.key), code(setting.option), words, shown, cell(setting.help)
 
 
 # Commands

@@ -27,7 +27,7 @@ from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of
 from fedbus.bus.process.files import temporary_folder
 from fedbus.results import RunFailedError
-from fedbus.run_settings import Settings, file_of_arguments, with_sources
+from fedbus.run_settings import Settings, run_of_arguments, with_sources
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -283,7 +283,7 @@ def cross_validate(
         RunFailedError: All runs failed.
         FedbusError: A setting is invalid, the data name no users or too few, or only one user has some class.
     """
-    file = file_of_arguments(config, settings, data, model)
+    file = run_of_arguments(config, settings, data, model)
     with temporary_folder("folds") as folder:
         planned = plan_folds(file, folds, folder)
         progress = simulated_runs([fold.run for fold in planned], out, workers, watch)

@@ -19,6 +19,9 @@ from fedbus.data.dataset import MANIFEST_NAME, USERS, read_manifest
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
 
+    Data = Dataset | str | os.PathLike[str] | None
+    Artifacts = SuggestedModel | str | os.PathLike[str] | None
+
 
 class WrongArgumentError(FedbusError):
     """An argument of a function has the wrong type."""
@@ -29,12 +32,7 @@ class WrongArgumentError(FedbusError):
 Settings = Mapping[str, Any] | str | os.PathLike[str] | RunConfig
 
 
-def file_of_arguments(
-    config: Settings | None,
-    settings: Mapping[str, Any],
-    data: Dataset | str | os.PathLike[str] | None,
-    model: SuggestedModel | str | os.PathLike[str] | None,
-) -> RunFile:
+def run_of_arguments(config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts) -> RunFile:
     """Return config and sources of a run for the arguments of a function such as ``fedbus.simulate``.
 
     Args:
@@ -45,23 +43,27 @@ def file_of_arguments(
         TypeError: ``config`` is combined with single settings, data or a model.
         FedbusError: a setting, the data or the model cannot be used.
     """
+    chosen = settings_of_arguments(config, settings, data, model)
+    if isinstance(chosen, Mapping) and isinstance(strategy := chosen.get("strategy"), type):
+        chosen = {**chosen, "strategy": name_of(strategy)}
+    return run_of_settings(chosen)
+
+
+def settings_of_arguments(
+    config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts
+) -> Settings:
+    """Return the config, or the single settings with data and model. ``run_of_arguments`` explains the arguments."""
     if config is not None and settings:
         raise TypeError(f"pass a config or settings, not both: {', '.join(settings)}")
     chosen = settings if config is None else config
-    if data is not None or model is not None:
-        if not isinstance(chosen, Mapping):
-            raise TypeError("pass data and model with single settings, not with a whole config")
-        chosen = with_sources(chosen, data, model)
-    if isinstance(chosen, Mapping) and isinstance(strategy := chosen.get("strategy"), type):
-        chosen = {**chosen, "strategy": name_of(strategy)}
-    return run_file(chosen)
+    if data is None and model is None:
+        return chosen
+    if not isinstance(chosen, Mapping):
+        raise TypeError("pass data and model with single settings, not with a whole config")
+    return with_sources(chosen, data, model)
 
 
-def with_sources(
-    settings: Mapping[str, Any],
-    data: Dataset | str | os.PathLike[str] | None,
-    model: SuggestedModel | str | os.PathLike[str] | None,
-) -> dict[str, Any]:
+def with_sources(settings: Mapping[str, Any], data: Data, model: Artifacts) -> dict[str, Any]:
     """Return the settings with the folders of data and model, and with fitting numbers of users and examples."""
     if model is not None and not isinstance(model, str | os.PathLike) and not hasattr(model, "folder"):
         raise WrongArgumentError(
@@ -98,7 +100,7 @@ def _users_of(data: Dataset | str | os.PathLike[str]) -> Path:
     )
 
 
-def run_file(settings: Settings) -> RunFile:
+def run_of_settings(settings: Settings) -> RunFile:
     """Return config and sources of a run with these settings. If they name only a dataset, a model is chosen for it."""
     if isinstance(settings, RunConfig):
         return RunFile(settings, RunSources())

@@ -24,7 +24,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.recordings import Recording
 from fedbus.results import Event, Report, RunFailedError, public_event
-from fedbus.run_settings import Settings, file_of_arguments
+from fedbus.run_settings import Settings, run_of_arguments
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -147,7 +147,7 @@ def simulate(
         SimulationRefusedError: The run cannot be labelled, or has users at edge sites.
         FedbusError: Data or model are missing or damaged, or they do not fit each other.
     """
-    file = file_of_arguments(config, settings, data, model)
+    file = run_of_arguments(config, settings, data, model)
 
     def show(stored: Stored) -> None:
         assert watch is not None

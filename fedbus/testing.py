@@ -46,7 +46,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import payloads
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.results import Event
-from fedbus.run_settings import Settings, file_of_arguments
+from fedbus.run_settings import Settings, run_of_arguments
 from fedbus.simulation import Simulation
 
 if TYPE_CHECKING:
@@ -147,7 +147,7 @@ def simulate(
         FedbusError: A setting, the data or the model cannot be used.
         ValueError: A fault has an unknown user or round, or it did not take effect in this run.
     """
-    file = file_of_arguments(config, settings, data, model)
+    file = run_of_arguments(config, settings, data, model)
     if not isinstance(file.sources, RunSources):
         raise SimulationRefusedError("a simulation needs data and model from files", hint="replace [objects]")
     restarts, faulty = list[Restart](), list[DeviceFault]()

@@ -11,7 +11,7 @@ import contextlib
 import ipaddress
 import re
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any
@@ -30,7 +30,7 @@ from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.run_control.from_run import check_held_back
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError, find_models, find_run
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, RunUnknownError, find_models, find_run
 from fedbus.agents.runtime.run_control.settings_form import (
     BEGINS_WITH,
     MODELS,
@@ -52,8 +52,6 @@ POST_PATHS = re.compile(
     r"/runs|/runs/check|/runs/[^/]+/(rounds|cancel|end)|/invitations|/data|/data/[^/]+/(files|prepare|delete)"
 )
 """The only paths that support POST. ``end`` is an earlier name of ``cancel``."""
-CONNECT_S = 5.0
-"""Seconds to connect to the broker as the operator, while the administrator waits for the response."""
 INVITED_CLIENTS, INVITED_H = 20, 12
 """Number of devices and hours for which an invitation is valid: a class or a workshop, for one day."""
 
@@ -253,11 +251,6 @@ class RunControl:
     async def _as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
         if not self.allowed:
             raise MayNotSteerError
-        async with self._operator() as bus:
-            return await work(bus)
-
-    @contextlib.asynccontextmanager
-    async def _operator(self) -> AsyncIterator[Bus]:
         settings = self._settings()
         if self._password is not None:
             login: Mapping[str, object] = {
@@ -267,7 +260,7 @@ class RunControl:
             }
             settings = settings.model_copy(update=login)
         async with Bus.connect(settings, name="dashboard", wait_s=CONNECT_S) as bus:
-            yield bus
+            return await work(bus)
 
 
 def may_manage_runs(broker: BusSettings, gateway: GatewaySettings) -> bool:

@@ -13,7 +13,7 @@ import pytest
 import torch
 
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources, start_run, start_run_from_model
+from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources, start_run
 from fedbus.agents.tools.analysis.model_export import fetched_model, write_model
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.usage import ROWS
@@ -56,4 +56,4 @@ async def test_the_program_of_an_exported_model_runs_without_fedbus(bus: Bus, un
     other = prepare_table(table((pay, ["Koch", "Pilot", "Lehrer"], *others), ";"), tmp_path / "other").folders[0]
     again = DataForModel(RunSources(users=other), started.artifacts, started.base_model, started.dataset)
     with pytest.raises(DataMismatchError, match=r"other.* categories in column job: only .*other.* has Pilot"):
-        await start_run_from_model(bus, f"{unique_run}-2", run, again)
+        await start_run(bus, f"{unique_run}-2", run, again)

@@ -38,7 +38,8 @@ def check_settings(config: RunConfig) -> None:
         FedbusError: the task type, strategy or encoding does not exist, or the strategy cannot be created.
     """
     check_task_type(config.kind)
-    if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(_updates_per_round(config)):
+    updates = (config.asynchronous.buffer if config.asynchronous else None) or _selected_users(config)
+    if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(updates):
         raise SettingsConflictError(
             f"strategy {config.strategy}: {problem}", hint="change --users, --fraction or the settings of the strategy"
         )
@@ -53,14 +54,14 @@ def check_settings(config: RunConfig) -> None:
             f"the labeller {config.labelling.provider} needs images, and {config.kind} has none",
             hint="use the labels of the dataset (--labeller truth)",
         )
-    _check_methods(config)
+    _check_client_methods(config)
     if config.asynchronous is not None:
         _check_asynchronous(config, config.asynchronous)
     if config.attack is not None:
         check_attack(config, config.attack)
 
 
-def _check_methods(config: RunConfig) -> None:
+def _check_client_methods(config: RunConfig) -> None:
     """Check the settings of methods that change the training on clients."""
     training = config.training
     keeping = (
@@ -106,10 +107,9 @@ def _check_normalisation(training: TrainingSpec) -> None:
         )
 
 
-def _updates_per_round(config: RunConfig) -> int:
-    """Return the largest number of updates in a round."""
-    buffer = config.asynchronous.buffer if config.asynchronous is not None else None
-    return buffer or math.ceil(config.fraction * config.users - 1e-9)
+def _selected_users(config: RunConfig) -> int:
+    """Return the number of users who train at a time."""
+    return math.ceil(config.fraction * config.users - 1e-9)
 
 
 def _check_asynchronous(config: RunConfig, spec: AsynchronousSpec) -> None:
@@ -123,7 +123,7 @@ def _check_asynchronous(config: RunConfig, spec: AsynchronousSpec) -> None:
             "the rounds of an asynchronous run have no quorum and no time for stragglers",
             hint="omit --quorum and --grace; --buffer is the number of updates that closes a round",
         )
-    busy = math.ceil(config.fraction * config.users - 1e-9)
+    busy = _selected_users(config)
     if spec.buffer is not None and spec.buffer > busy:
         raise SettingsConflictError(
             f"a buffer of {number_of(spec.buffer, 'updates')} never fills: {number_of(busy, 'users')} train at a time",
@@ -155,7 +155,7 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
     return config.model_copy(update={"training": training.model_copy(update=steps._asdict())})
 
 
-SHOWN_NAMES = 6
+_SHOWN_NAMES = 6
 """Names of parameters in a message, so that it stays short."""
 
 
@@ -196,7 +196,7 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
     unknown = [start for start in training.personal if not any(name.startswith(start) for name in names)]
     own = personal_parameters(manifest.trainable, training.personal)
     if unknown or own is None or own.all():
-        shown = ", ".join(names[-SHOWN_NAMES:]) + (" and others" if len(names) > SHOWN_NAMES else "")
+        shown = ", ".join(names[-_SHOWN_NAMES:]) + (" and others" if len(names) > _SHOWN_NAMES else "")
         problem = f"no trained parameter has a name that begins with {unknown[0]!r}" if unknown else "all are personal"
         raise SettingsConflictError(
             f"--personal selects some of the trained parameters, but {problem}",

@@ -385,7 +385,7 @@ class RunConfig(Frozen):
     )
     users: int = setting(
         100,
-        "Number of users, each with their own examples. At most 100,000 can have examples in fedbus.",
+        "Number of users, each with their own examples.",
         ge=1,
         le=MAX_SIMULATED_USERS,
         first_screen=1,
@@ -417,7 +417,8 @@ class RunConfig(Frozen):
     )
     strategy: str = setting(
         "fedavg",
-        "Aggregation strategy, which combines updates into a model. It can be a class of your own, as module:Class.",
+        "Aggregation strategy, which combines updates into a model. fedavg averages them.",
+        metavar="NAME|MODULE:CLASS",
         max_length=128,
         group="Aggregation",
         first_screen=5,

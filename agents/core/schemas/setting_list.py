@@ -46,8 +46,8 @@ class SourcesSpec(Frozen):
     )
     partition: str = setting(
         "in-order",
-        "How to partition the dataset across users: in-order, iid, dirichlet:ALPHA, by-user or another scheme of "
-        "fedbus data partition --help.",
+        "How examples are distributed: in-order, iid (at random), by-user (to their owners), dirichlet:ALPHA or "
+        "shards:COUNT (users get different classes), or another scheme of fedbus data partition.",
         first_screen=3,
     )
     sites: tuple[Path, ...] = setting(

@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import ManifestFiles
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import find
@@ -67,7 +68,7 @@ def _candidates(started: RunStarted) -> Iterator[bytes]:
     users, config = load_dataset(DEFAULT_USERS_DATA), started.config
     try:
         owned = partition(
-            users, config.users, config.images_per_user, started.partition or "in-order", seed=config.seed
+            users, config.users, config.images_per_user, started.partition or RunSources.partition, seed=config.seed
         )
     except FedbusError:
         # The run has other data, which cannot be partitioned in this way.

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.artifacts.errors import ExportError, ManifestError
@@ -18,7 +19,9 @@ from fedbus.artifacts.suggested_build import build_command, build_suggested, des
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, load_dataset, read_manifest
 
-DEFAULT_USERS, DEFAULT_EXAMPLES = 100, 20
+PARTITION_PATHS = ("users", "images_per_user", "sources.partition")
+"""The settings of a run that decide on its partition, in the order of the fields of ``UserExamples``."""
+DEFAULT_USERS, DEFAULT_EXAMPLES = (all_settings()[path].default for path in PARTITION_PATHS[:2])
 """Number of users and examples per user if the dataset is large enough."""
 FEW_USERS = 10
 """Smallest number of users for a small dataset. With fewer, a run would hardly show how federated learning works."""
@@ -36,6 +39,10 @@ class UserExamples(NamedTuple):
         each = f"up to {self.examples}" if self.partition == BY_USER else f"{self.examples}"
         options = f"--users {self.users} --examples {self.examples} --partition {self.partition}"
         return f"{number_of(self.users, 'users')} with {each} examples each ({options})"
+
+    def by_path(self) -> dict[str, Any]:
+        """Return the three values by the paths of their settings."""
+        return dict(zip(PARTITION_PATHS, self, strict=True))
 
 
 def partition_for(

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import (
@@ -24,27 +23,19 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.setting_list import Settings, flat
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.metric import metric_in
-from fedbus.agents.runtime.run_control.run_file import (
-    RunFile,
-    RunFileError,
-    RunObjects,
-    config_names,
-    objects_of,
-    run_of_choices,
-)
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources, with_states
+from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS
+from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, config_names, objects_of, run_of_choices
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far, find_models
+from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunObjects, RunSources, with_states
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.recording.files import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref
-
-PARTITION_SETTINGS = ("users", "images_per_user")
-"""Settings of the partition. They cannot change without new data, because the earlier run's partition is kept."""
 
 
 @dataclass(frozen=True)
@@ -70,7 +61,7 @@ class Successor:
 
 
 async def successor_of(
-    bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Mapping[str, Any], *, folder: Path = Path()
+    bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Settings, *, folder: Path = Path()
 ) -> Successor:
     """Return the settings and sources of a run that starts from a model of another run.
 
@@ -124,7 +115,7 @@ async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config
         )
 
 
-def _check_changes(started: RunStarted, changes: Mapping[str, Any], *, has_data: bool) -> None:
+def _check_changes(started: RunStarted, changes: Settings, *, has_data: bool) -> None:
     run = started.run
     if "artifacts" in changes.get("sources", {}):
         raise RunFileError(
@@ -135,9 +126,7 @@ def _check_changes(started: RunStarted, changes: Mapping[str, Any], *, has_data:
             raise RunFileError(f"{name} cannot be set in a run that starts from a model of {run}", hint="leave it out")
     if has_data:
         return
-    changed = [name for name in PARTITION_SETTINGS if name in changes] + [
-        f"sources.{name}" for name in changes.get("sources", {})
-    ]
+    changed = [path for path, _ in flat(changes) if path in PARTITION_PATHS or path.startswith("sources.")]
     if changed:
         raise RunFileError(
             f"{changed[0]} cannot be changed, because the new run uses the partition of {run}",
@@ -169,7 +158,7 @@ class Fork:
         return self.successor.file.sources
 
 
-async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Mapping[str, Any]) -> Fork:
+async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Settings) -> Fork:
     """Return a run that continues another one from a round.
 
     Without changes, it repeats the rest of the other run.
@@ -211,7 +200,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         server_state=await _server_state(bus, started, number) if config.strategy == started.config.strategy else None,
     )
     file = RunFile(config, sources.model_copy(update={"forked_from": origin}))
-    has_states = config.keeps_user_state and _kind_of_state(config) == _kind_of_state(started.config)
+    has_states = config.keeps_user_state and _meaning_of_state(config) == _meaning_of_state(started.config)
     states = await _user_states(bus, started, number) if has_states else {}
     return Fork(replace(successor, file=file, warning=""), states)
 
@@ -230,14 +219,9 @@ async def _server_state(bus: EventBus, started: RunStarted, number: int) -> Ref 
     """Return the vectors that the strategy kept after a round, such as momenta."""
     if number == 0:
         return started.forked_from.server_state if started.forked_from else None
-    async with bus.follow(events_of_type(ModelPublished.TYPE, started.run), live=False) as items:
-        async for item in items:
-            if (
-                isinstance(item, Stored)
-                and isinstance(data := item.event.data, ModelPublished)
-                and data.round == number
-            ):
-                return data.server_state
+    for item in await events_so_far(bus, started.run, ModelPublished):
+        if isinstance(data := item.event.data, ModelPublished) and data.round == number:
+            return data.server_state
     return None
 
 
@@ -246,8 +230,8 @@ async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mappi
     dataset = await read_document(bus, started.dataset, RunDataset)
     states = UserStates(are_controls=started.config.strategy == SCAFFOLD)
     states.begin({user.user: user.state for user in dataset.users if user.state is not None})
-    kinds = (RoundPlanned, UpdateSubmitted, UpdateRejected, RoundClosed)
-    types = [events_of_type(event.TYPE, started.run) for event in kinds]
+    event_types = (RoundPlanned, UpdateSubmitted, UpdateRejected, RoundClosed)
+    types = [events_of_type(event.TYPE, started.run) for event in event_types]
     async with bus.follow(types, live=False) as items:
         async for item in items:
             if number == 0:
@@ -259,6 +243,6 @@ async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mappi
     return {user.user: state for user in dataset.users if (state := states.of(user.user)) is not None}
 
 
-def _kind_of_state(config: RunConfig) -> tuple[object, ...]:
+def _meaning_of_state(config: RunConfig) -> tuple[object, ...]:
     """Return what decides on the meaning of a user's state."""
     return config.strategy == SCAFFOLD, config.training.personal, config.training.ditto > 0

@@ -8,20 +8,25 @@ import secrets
 from datetime import datetime
 
 from fedbus.agents.core.rounds.plan import RunState
-from fedbus.agents.core.schemas.events import ImagesLabelled, RoundStarted, RunFinished, RunStarted, Simulated
+from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    ModelPublished,
+    RoundFailed,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+    Simulated,
+)
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.run_file import AnySources, RunObjects
-from fedbus.agents.runtime.run_control.run_lookup import find_run
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, start_run, start_run_again, start_run_from_model
+from fedbus.agents.runtime.run_control.run_lookup import end_of, events_so_far, find_run, first_event
+from fedbus.agents.runtime.run_control.run_setup import AnySources, start_run
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.subjects import events_of, events_of_type
+from fedbus.bus.schemas.subjects import events_of
 
 REFUSAL_S = 3.0
 """Seconds to wait for a labeller to refuse a new run."""
-ROUND_EVENTS = ("round.started", "round.failed", "model.published", "run.finished")
-"""Event types that determine which round of a run comes next."""
 
 
 class RunNameTakenError(FedbusError):
@@ -70,18 +75,13 @@ async def begin_run(
     """
     await check_free(bus, run)
     try:
-        if isinstance(sources, RunObjects):
-            started = await start_run_again(bus, run, config, sources.model_dump(), simulated, sources.forked_from)
-        elif isinstance(sources, DataForModel):
-            started = await start_run_from_model(bus, run, config, sources, simulated)
-        else:
-            started = await start_run(bus, run, config, sources, simulated)
+        started = await start_run(bus, run, config, sources, simulated)
     except ConflictingEventError:
         # Another operator started a run of this name after the check.
         await check_free(bus, run)
         raise
     if awaits_labeller and config.labelling.provider != "truth":
-        await check_refusal(bus, run)
+        await _check_refusal(bus, run)
     return started
 
 
@@ -108,27 +108,19 @@ async def cancel_run(bus: EventBus, run: str, reason: str = "") -> RunFinished:
         MalformedSubjectError: the run's name is invalid.
     """
     await find_run(bus, run)
-    if (ended := await _end_of(bus, run)) is not None:
+    if (ended := await end_of(bus, run)) is not None:
         return ended
-    models = 0
-    async with bus.follow(events_of_type("model.published", run), live=False) as items:
-        async for item in items:
-            models += isinstance(item, Stored)
+    models = len(await events_so_far(bus, run, ModelPublished))
     cancelled = RunFinished(run=run, status="cancelled", reason=reason[:500], rounds=models)
     try:
         await bus.publish(cancelled)
     except ConflictingEventError:
         # The run ended after the check.
-        return await _end_of(bus, run) or cancelled
+        return await end_of(bus, run) or cancelled
     return cancelled
 
 
-async def _end_of(bus: EventBus, run: str) -> RunFinished | None:
-    stored = await bus.find(events_of_type("run.finished", run))
-    return stored.event.data if stored is not None and isinstance(stored.event.data, RunFinished) else None
-
-
-async def check_refusal(bus: EventBus, run: str) -> None:
+async def _check_refusal(bus: EventBus, run: str) -> None:
     """Wait until the labeller has labelled the first examples of a new run, or has ended the run.
 
     Without either, return after ``REFUSAL_S`` seconds.
@@ -157,13 +149,11 @@ async def check_free(bus: EventBus, run: str) -> None:
     Raises:
         RunNameTakenError: a run of this name exists.
     """
-    async with bus.follow(events_of(run), live=False) as items:
-        async for item in items:
-            if isinstance(item, Stored):
-                raise RunNameTakenError(
-                    f"the name {run!r} is taken: {item.event.data.TYPE} of {item.time:%Y-%m-%d %H:%M:%S} UTC",
-                    hint="choose another --name, or leave it out",
-                )
+    if (item := await first_event(bus, run)) is not None:
+        raise RunNameTakenError(
+            f"the name {run!r} is taken: {item.event.data.TYPE} of {item.time:%Y-%m-%d %H:%M:%S} UTC",
+            hint="choose another --name, or leave it out",
+        )
 
 
 async def check_round(bus: EventBus, run: str, number: int) -> None:
@@ -176,10 +166,8 @@ async def check_round(bus: EventBus, run: str, number: int) -> None:
         RoundRefusedError: the run has ended, has fewer rounds, or has a failed round, or another round comes first.
     """
     state = RunState(await find_run(bus, run))
-    async with bus.follow([events_of_type(name, run) for name in ROUND_EVENTS], live=False) as items:
-        async for item in items:
-            if isinstance(item, Stored):
-                state.fold(item)
+    for item in await events_so_far(bus, run, RoundStarted, RoundFailed, ModelPublished, RunFinished):
+        state.fold(item)
     requested = state.rounds.get(number)
     if (
         state.finished

@@ -14,11 +14,11 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import augmentation_for, default_augmentation
 from fedbus.agents.core.rounds.settings import check_settings, with_defaults
-from fedbus.agents.core.schemas.events import ForkedFrom, RunStarted
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, noun_for_examples
 from fedbus.agents.core.schemas.setting_list import (
     Settings,
@@ -30,7 +30,7 @@ from fedbus.agents.core.schemas.setting_list import (
 )
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.runtime.bundled_files import is_sample
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources
+from fedbus.agents.runtime.run_control.run_setup import AnySources, RunObjects, RunSources
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
@@ -55,21 +55,6 @@ class RunFileError(FedbusError):
     """A run file cannot be read, or has an unknown setting or an invalid value."""
 
     code = "run_file_invalid"
-
-
-class RunObjects(BaseModel):
-    """Names of a run's objects that are already in the object store."""
-
-    model_config = ConfigDict(extra="forbid")
-
-    dataset: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
-    artifacts: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
-    base_model: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
-    forked_from: ForkedFrom | None = Field(default=None, exclude_if=lambda origin: origin is None)
-
-
-AnySources = RunSources | RunObjects | DataForModel
-"""Sources of a run's data and model: files, the object store, or new data files for a model in the store."""
 
 
 @dataclass(frozen=True)

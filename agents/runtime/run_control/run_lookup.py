@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Literal
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished, RunStarted
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import metric_in
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 from fedbus.bus.schemas.values import Ref
 
@@ -40,13 +41,7 @@ async def _has_lost_start(bus: EventBus, run: str) -> bool:
     if await bus.unreadable_subjects(events_of(run)):
         return True
     # If no event is lost, the run never started. It may still have events, such as a request for a round.
-    if not bus.unreadable:
-        return False
-    async with bus.follow(events_of(run), live=False) as items:
-        async for item in items:
-            if isinstance(item, Stored):
-                return True
-    return False
+    return bool(bus.unreadable) and await first_event(bus, run) is not None
 
 
 async def find_run(bus: EventBus, run: str) -> RunStarted:
@@ -73,14 +68,29 @@ async def find_run(bus: EventBus, run: str) -> RunStarted:
 
 async def _run_names(bus: EventBus) -> list[str]:
     """Return the names of all runs, newest first."""
-    async with bus.follow(events_of_type("run.started"), live=False) as items:
-        return [item.event.data.run async for item in items if isinstance(item, Stored)][::-1]
+    return [item.event.data.run for item in reversed(await events_so_far(bus, "*", RunStarted))]
 
 
-async def events_so_far(bus: EventBus, run: str) -> Sequence[Stored]:
-    """Return the stored events of a run, in order."""
-    async with bus.follow(events_of(run), live=False) as items:
+async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Sequence[Stored]:
+    """Return the stored events of a run, in order: those of these types, or else all."""
+    subjects = [events_of_type(event.TYPE, run) for event in types] or events_of(run)
+    async with bus.follow(subjects, live=False) as items:
         return [item async for item in items if isinstance(item, Stored)]
+
+
+async def end_of(bus: EventBus, run: str) -> RunFinished | None:
+    """Return the event that ended a run, or ``None`` if it has not ended."""
+    stored = await bus.find(events_of_type(RunFinished.TYPE, run))
+    return stored.event.data if stored is not None and isinstance(stored.event.data, RunFinished) else None
+
+
+async def first_event(bus: EventBus, run: str) -> Stored | None:
+    """Return the oldest stored event with the name of this run, if there is any."""
+    async with bus.follow(events_of(run), live=False) as items:
+        async for item in items:
+            if isinstance(item, Stored):
+                return item
+    return None
 
 
 BEST: Literal["best"] = "best"
@@ -142,17 +152,12 @@ class RunModels:
 async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     """Return the models that a run has so far. Its base model is round 0."""
     models, scores = {0: started.base_model}, dict[int, ScoredRound]()
-    types = [events_of_type(event.TYPE, started.run) for event in (ModelPublished, ModelEvaluated)]
-    async with bus.follow(types, live=False) as items:
-        async for item in items:
-            match item.event.data if isinstance(item, Stored) else None:
-                case ModelPublished() as data:
-                    models.setdefault(data.round, data.model)
-                case ModelEvaluated() as data:
-                    for scored in rounds_in(data):
-                        scores.setdefault(scored.round, scored)
-                case _:
-                    pass
+    for item in await events_so_far(bus, started.run, ModelPublished, ModelEvaluated):
+        if isinstance(data := item.event.data, ModelPublished):
+            models.setdefault(data.round, data.model)
+        elif isinstance(data, ModelEvaluated):
+            for scored in rounds_in(data):
+                scores.setdefault(scored.round, scored)
     return RunModels(started.run, models, scores)
 
 

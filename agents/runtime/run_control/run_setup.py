@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import numpy as np
-from pydantic import ValidationError
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, patched_examples, select_hostile, with_patch
 from fedbus.agents.core.rounds.settings import check_methods, check_settings, depends_on_model
@@ -46,9 +46,9 @@ from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples, encode_example
 
 T = TypeVar("T")
 R = TypeVar("R")
-PARALLEL_PUTS = 16
-"""Maximum number of groups of users whose examples are stored at the same time."""
-GROUP_SIZE = 50
+_PARALLEL = 16
+"""Most groups of users whose examples are stored, or users whose images get a patch, at the same time."""
+_GROUP_SIZE = 50
 """Number of users in a group. If their examples are small, they are stored in batches, which is faster."""
 
 
@@ -90,40 +90,57 @@ class DataForModel:
     trained_on: Ref
 
 
+class RunObjects(BaseModel):
+    """Names of a run's objects that are already in the object store."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    dataset: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
+    artifacts: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
+    base_model: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
+    forked_from: ForkedFrom | None = Field(default=None, exclude_if=lambda origin: origin is None)
+
+
+AnySources = RunSources | RunObjects | DataForModel
+"""Sources of a run's data and model: files, the object store, or new data files for a model in the store."""
+
+
+@dataclass(frozen=True)
+class StoredSources:
+    """A run's data and model in the object store."""
+
+    dataset: Ref
+    artifacts: Ref
+    base_model: Ref
+    partition: str | None
+    forked_from: ForkedFrom | None = None
+
+
 async def start_run(
-    bus: EventBus, run: str, config: RunConfig, sources: RunSources, simulated: Simulated | None = None
+    bus: EventBus, run: str, config: RunConfig, sources: AnySources, simulated: Simulated | None = None
 ) -> RunStarted:
-    """Store a run's artifacts and data, and publish its start.
+    """Store those of a run's artifacts and data that are not in the object store yet, and publish its start.
 
     Raises:
-        DataMismatchError: data and model do not match.
+        DataMismatchError: data, model and settings do not match, or new data for a stored model were standardised
+            differently than its training data.
+        ObjectMissingError: an object that ``sources`` names is missing.
         FedbusError: artifacts or data are missing or damaged, there are too few examples, a setting is unknown, or
             another run of this name exists.
     """
     check_settings(config)
-    return await publish_start(bus, run, config, await put_sources(bus, config, sources), simulated)
+    if isinstance(sources, RunObjects):
+        stored = await _find_objects(bus, config, sources)
+    elif isinstance(sources, DataForModel):
+        stored = await _put_data_for_model(bus, config, sources)
+    else:
+        stored = await put_sources(bus, config, sources)
+    return await publish_start(bus, run, config, stored, simulated)
 
 
-async def start_run_again(
-    bus: EventBus,
-    run: str,
-    config: RunConfig,
-    objects: Mapping[str, str],
-    simulated: Simulated | None = None,
-    forked_from: ForkedFrom | None = None,
-) -> RunStarted:
-    """Publish the start of a run whose data and model are already in the object store.
-
-    Args:
-        objects: the object names of ``dataset``, ``artifacts`` and ``base_model``.
-        forked_from: the run that this one continues, if it does.
-
-    Raises:
-        ObjectMissingError: an object is missing.
-        DataMismatchError: the dataset is malformed, or its number of users differs from the config's.
-        FedbusError: a setting is unknown, or another run of this name exists.
-    """
-    check_settings(config)
+async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -> StoredSources:
+    """Return the data and the model of an earlier run, without the states and patches that only this run had."""
+    objects, forked_from = sources.model_dump(), sources.forked_from
     refs: dict[str, Ref] = {}
     for role in ("dataset", "artifacts", "base_model"):
         if (ref := await bus.objects.info(objects[role])) is None:
@@ -148,21 +165,12 @@ async def start_run_again(
         check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(refs["artifacts"])))
     if forked_from is None:
         refs["dataset"], dataset = await with_states(bus.objects, refs["dataset"], dataset, {})
-    refs["dataset"] = await without_backdoor(bus, refs["dataset"], dataset)
-    stored = StoredSources(**refs, partition=dataset.partition, forked_from=forked_from)
-    return await publish_start(bus, run, config, stored, simulated)
+    refs["dataset"] = await _without_backdoor(bus, refs["dataset"], dataset)
+    return StoredSources(**refs, partition=dataset.partition, forked_from=forked_from)
 
 
-async def start_run_from_model(
-    bus: EventBus, run: str, config: RunConfig, sources: DataForModel, simulated: Simulated | None = None
-) -> RunStarted:
-    """Store new data, and publish the start of a run that trains a stored model on them.
-
-    Raises:
-        DataMismatchError: the data do not match the model, or were standardised differently than its training data.
-        FedbusError: see ``start_run``.
-    """
-    check_settings(config)
+async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataForModel) -> StoredSources:
+    """Store new data for a stored model, after a check that they are like its training data."""
     try:
         manifest = ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts))
         before = RunDataset.model_validate_json(await bus.objects.get(sources.trained_on))
@@ -179,24 +187,8 @@ async def start_run_from_model(
             f"{sources.data.users} was standardised differently than the model's training data",
             hint="start a run without --from, which trains a new model",
         )
-    stored = StoredSources(
-        dataset=await _put_dataset(bus, read, sources.data.partition),
-        artifacts=sources.artifacts,
-        base_model=sources.base_model,
-        partition=sources.data.partition,
-    )
-    return await publish_start(bus, run, config, stored, simulated)
-
-
-@dataclass(frozen=True)
-class StoredSources:
-    """A run's data and model in the object store."""
-
-    dataset: Ref
-    artifacts: Ref
-    base_model: Ref
-    partition: str | None
-    forked_from: ForkedFrom | None = None
+    dataset = await _put_dataset(bus, read, sources.data.partition)
+    return StoredSources(dataset, sources.artifacts, sources.base_model, sources.data.partition)
 
 
 @dataclass(frozen=True)
@@ -314,7 +306,7 @@ async def put_artifacts(bus: EventBus, manifest: ArtifactManifest, folder: Path)
     """Store the files of a model, and its manifest, whose reference it returns."""
     for file in manifest.files.values():
         await bus.objects.put_file(folder / file.path, file.media_type)
-    return await bus.objects.put(manifest.model_dump_json().encode(), media_type="application/json")
+    return await _put_json(bus.objects, manifest)
 
 
 async def publish_start(
@@ -331,7 +323,7 @@ async def publish_start(
         partition=sources.partition,
         simulated=simulated,
         forked_from=sources.forked_from,
-        **await prepare_attack(bus, config, sources.dataset, user_name),
+        **await _prepare_attack(bus, config, sources.dataset),
     )
     await bus.publish(started)
     return started
@@ -347,7 +339,7 @@ async def _put_dataset(bus: EventBus, read: ReadSources, partition: str) -> Ref:
             return await bus.objects.put_all(shards, media_type=MEDIA_TYPE)
         return [await bus.objects.put(shard, media_type=MEDIA_TYPE) for shard in shards]
 
-    groups = [owned[start : start + GROUP_SIZE] for start in range(0, len(owned), GROUP_SIZE)]
+    groups = [owned[start : start + _GROUP_SIZE] for start in range(0, len(owned), _GROUP_SIZE)]
     shards = [ref for refs in await _in_parallel(put, groups) for ref in refs]
     labels = users.labels
     truth = {name: labels[np.asarray(indices)].tolist() for name, indices in zip(names, owned, strict=True)}
@@ -363,7 +355,7 @@ async def _put_dataset(bus: EventBus, read: ReadSources, partition: str) -> Ref:
         scaling=users.manifest.scaling,
         table=users.manifest.table,
     )
-    return await bus.objects.put(dataset.model_dump_json().encode(), media_type="application/json")
+    return await _put_json(bus.objects, dataset)
 
 
 def user_name(index: int, users: int, *, prefix: str = "user") -> str:
@@ -372,8 +364,8 @@ def user_name(index: int, users: int, *, prefix: str = "user") -> str:
 
 
 async def _in_parallel(work: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
-    """Return the results of ``work`` in the order of ``items``, with at most ``PARALLEL_PUTS`` running at a time."""
-    slots = asyncio.Semaphore(PARALLEL_PUTS)
+    """Return the results of ``work`` in the order of ``items``, with at most ``_PARALLEL`` running at a time."""
+    slots = asyncio.Semaphore(_PARALLEL)
 
     async def run(item: T) -> R:
         async with slots:
@@ -397,21 +389,14 @@ async def with_states(
         return ref, dataset
     users = tuple(user.model_copy(update={"state": states.get(user.user)}) for user in dataset.users)
     changed = dataset.model_copy(update={"users": users})
-    return await objects.put(changed.model_dump_json().encode(), media_type="application/json"), changed
+    return await _put_json(objects, changed), changed
 
 
-_PARALLEL_PATCHES = 16
-"""Users whose images get the patch at the same time. More would need much memory."""
-
-
-async def prepare_attack(
-    bus: EventBus, config: RunConfig, dataset: Ref, name_of: Callable[[int, int], str]
-) -> dict[str, Any]:
+async def _prepare_attack(bus: EventBus, config: RunConfig, dataset: Ref) -> dict[str, Any]:
     """Return the fields of ``run.started`` that depend on the run's attack: the dataset, and the hostile users.
 
     Args:
         dataset: the run's dataset in the object store.
-        name_of: returns the name of a user by index and number of users, for simulations whose dataset has no users.
 
     Raises:
         AttackError: the attack is impossible with these users or classes.
@@ -427,21 +412,21 @@ async def prepare_attack(
                 f"{spec.kind} changes the users' examples, and these users have none",
                 hint="choose another attack: sign-flip",
             )
-        users = [name_of(index, config.users) for index in range(config.users)]
+        users = [user_name(index, config.users) for index in range(config.users)]
     attackers = select_hostile(spec, users)
     if spec.kind == "label-flip":
         return {"dataset": dataset, "attackers": attackers, "classes": len(stored.classes)}
     if spec.kind == "backdoor":
-        dataset = await _put_json(bus, await _with_backdoor(bus, config, spec, stored, attackers))
+        dataset = await _put_json(bus.objects, await _with_backdoor(bus, config, spec, stored, attackers))
     return {"dataset": dataset, "attackers": attackers}
 
 
-async def without_backdoor(bus: EventBus, ref: Ref, dataset: RunDataset) -> Ref:
+async def _without_backdoor(bus: EventBus, ref: Ref, dataset: RunDataset) -> Ref:
     """Return the dataset without the patches that an earlier run has added to images."""
     if dataset.backdoor is None:
         return ref
     users = tuple(user.model_copy(update={"shard": user.clean or user.shard, "clean": None}) for user in dataset.users)
-    return await _put_json(bus, dataset.model_copy(update={"users": users, "backdoor": None}))
+    return await _put_json(bus.objects, dataset.model_copy(update={"users": users, "backdoor": None}))
 
 
 async def _with_backdoor(
@@ -468,11 +453,9 @@ async def _with_backdoor(
         patched = await bus.objects.put(encode_examples(images), media_type=MEDIA_TYPE)
         return users[name].model_copy(update={"shard": patched, "clean": clean})
 
-    for start in range(0, len(attackers), _PARALLEL_PATCHES):
-        for patched in await gather_or_cancel(map(patch, attackers[start : start + _PARALLEL_PATCHES])):
-            users[patched.user] = patched
+    users |= {patched.user: patched for patched in await _in_parallel(patch, attackers)}
     return dataset.model_copy(update={"users": tuple(users.values()), "backdoor": spec.target})
 
 
-async def _put_json(bus: EventBus, dataset: RunDataset) -> Ref:
-    return await bus.objects.put(dataset.model_dump_json().encode(), media_type="application/json")
+async def _put_json(objects: Objects, document: BaseModel) -> Ref:
+    return await objects.put(document.model_dump_json().encode(), media_type="application/json")

@@ -28,18 +28,10 @@ from fedbus.agents.core.schemas.setting_list import (
     tables_merged,
 )
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.run_control.data_defaults import partition_for
-from fedbus.agents.runtime.run_control.from_run import PARTITION_SETTINGS
-from fedbus.agents.runtime.run_control.run_file import (
-    RunFile,
-    RunFileError,
-    RunObjects,
-    objects_of,
-    run_of_choices,
-    settings_toml,
-)
+from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, partition_for
+from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, objects_of, run_of_choices, settings_toml
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources
 from fedbus.artifacts.manifest import MANIFEST_NAME as ARTIFACTS_MANIFEST
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
@@ -50,9 +42,7 @@ from fedbus.data.partition import partition
 
 Basis = RunStarted | RunSources | None
 """Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model."""
-_PARTITION = "sources.partition"
-_PARTITION_FIELDS = (*PARTITION_SETTINGS, _PARTITION)
-_SCHEMES = (RunSources.partition, "dirichlet:0.3", "shards:2")
+_SCHEMES = (RunSources.partition, "iid", "dirichlet:0.3", "shards:2")
 """Partitions that the form offers for all data."""
 _NO, _YES = "no", "yes"
 
@@ -124,11 +114,11 @@ def fields(like: Basis = None) -> tuple[Field, ...]:
     if isinstance(like, RunStarted):
         config = like.config.model_dump(mode="json")
         values = {**dict(flat(config)), **config}
-        return tuple(_field(each, values) for each in settings if each.path not in _PARTITION_FIELDS)
+        return tuple(_field(each, values) for each in settings if each.path not in PARTITION_PATHS)
     if like is None:
         return tuple(_field(each, {}) for each in settings)
     manifest = _dataset(like.users).manifest
-    values = dict(zip(_PARTITION_FIELDS, partition_for(manifest), strict=True)) | _option_defaults(like)
+    values = partition_for(manifest).by_path() | _option_defaults(like)
     if isinstance(like, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": like.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
@@ -144,7 +134,7 @@ def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
         choices = (_NO, _YES)
     elif setting.path == "strategy":
         choices = tuple(built_in())
-    elif setting.path == _PARTITION:
+    elif setting.path == "sources.partition":
         choices = _SCHEMES
     help_text = f"{setting.help} Default: {setting.default_text}." if setting.default_text else setting.help
     if setting.is_repeated:
@@ -294,7 +284,7 @@ def as_command(name: str, texts: Mapping[str, str], like: Basis = None) -> str:
     if like is not None:
         words += ["--data", str(like.users), "--artifacts", str(like.artifacts)]
         # With --data, the command would choose a partition itself.
-        defaults |= dict.fromkeys(_PARTITION_FIELDS, "") | {
+        defaults |= dict.fromkeys(PARTITION_PATHS, "") | {
             path: str(value) for path, value in _option_defaults(like).items()
         }
         if texts.get("training.select") or texts.get("training.augmentations"):

@@ -37,7 +37,7 @@ from fedbus.agents.core.views.user_results import (
     results_of,
     user_results,
 )
-from fedbus.agents.runtime.run_control.run_file import RunObjects
+from fedbus.agents.runtime.run_control.run_setup import RunObjects
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
 from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, RunData, TrainedUpdate, Vector, failed
 from fedbus.agents.tools.simulation.workers import Elastic

@@ -7,7 +7,8 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.rounds.open_runs import over, unknown
-from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunStarted
+from fedbus.agents.runtime.run_control.run_lookup import end_of
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
@@ -168,9 +169,8 @@ async def _why_settled(bus: Bus, letter: DeadLetter) -> str | None:
     stored = await bus.find(letter.subject) if letter.consumer == "dispatcher" else None
     if stored is None or not isinstance(request := stored.event.data, RoundStarted):
         return None
-    ended = await bus.find(events_of_type(RunFinished.TYPE, request.run))
-    if ended is not None and isinstance(ended.event.data, RunFinished):
-        return over(request.run, ended.event.data)
+    if (ended := await end_of(bus, request.run)) is not None:
+        return over(request.run, ended)
     if await bus.find(filter_of(RoundPlanned, run=request.run, round=str(request.round))) is not None:
         return f"round {request.round} of run {request.run} has started since"
     # If the broker has lost events, the run may exist although its ``run.started`` is missing.

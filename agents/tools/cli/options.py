@@ -17,7 +17,7 @@ from fedbus.bus.schemas.values import MAX_USERS
 C = TypeVar("C", bound=Callable[..., Any])
 _FOR_COMMANDS: Mapping[str, Mapping[str, Any]] = {
     # Only Python can simulate users without examples, of which there can be more.
-    "users": {"limits": {"ge": 1, "le": MAX_USERS}, "help": "Number of simulated users."},
+    "users": {"limits": {"ge": 1, "le": MAX_USERS}},
     "quorum.fraction": {
         "limits": {"gt": 0},
         "help": f"{all_settings()['quorum.fraction'].help} A number above 1 is a count of updates.",

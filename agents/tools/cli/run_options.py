@@ -18,6 +18,7 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.location import read_site
 from fedbus.agents.runtime.run_control.data_defaults import (
     BY_USER,
+    PARTITION_PATHS,
     artifacts_for,
     partition_for,
     users_in,
@@ -56,8 +57,6 @@ FromRound = Annotated[
         help="Round whose model --from takes: its number, 0 for the base model, or best. Default: the newest.",
     ),
 ]
-_PARTITION = ("users", "images_per_user", "sources.partition")
-"""Paths of the settings that are the fields of ``UserExamples``."""
 
 
 def run_of_command(options: Mapping[str, Any], config_file: Path | None) -> RunFile:
@@ -126,10 +125,10 @@ def fit_to_data(settings: Settings) -> Settings:
                     "prepare the data with --split within-users"
                 )
         if list(chosen) != [
-            value or all_settings()[path].default for path, value in zip(_PARTITION, given, strict=True)
+            value or all_settings()[path].default for path, value in zip(PARTITION_PATHS, given, strict=True)
         ]:
             console.print(f"{data} has {number_of(len(dataset.images), 'examples')}: {chosen}", soft_wrap=True)
-        fitting = dict(zip(_PARTITION, chosen, strict=True))
+        fitting = chosen.by_path()
     if "artifacts" not in sources:
         with stages() as stage:
             fitting["sources.artifacts"] = artifacts_for(

@@ -10,14 +10,14 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
-from fedbus.agents.runtime.run_control.run_file import AnySources
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, RoundChoice, find_run
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, RoundChoice, end_of, find_run
+from fedbus.agents.runtime.run_control.run_setup import AnySources
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import option_of, with_settings
 from fedbus.agents.tools.cli.run_list import examples_per_user
@@ -33,7 +33,7 @@ from fedbus.agents.tools.cli.run_options import (
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import is_recording_name
-from fedbus.bus.schemas.subjects import events_of_type, valid_token
+from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.values import MAX_USERS
 
 _QUORUM = all_settings()["quorum.fraction"]
@@ -107,11 +107,10 @@ async def _begin(
         if successor.warning:
             errors.print(successor.warning, soft_wrap=True)
         console.print(f"{run} starts from {successor}", soft_wrap=True)
-        ended = await bus.find(events_of_type(RunFinished.TYPE, successor.run))
-        if ended and isinstance(ended.event.data, RunFinished) and ended.event.data.status == "failed":
+        if (ended := await end_of(bus, successor.run)) and ended.status == "failed":
             errors.print(
                 f"{run} has the settings of {successor.run} except for your changes, and {successor.run} failed: "
-                f"{ended.event.data.reason}",
+                f"{ended.reason}",
                 soft_wrap=True,
             )
     _print_started(started, start_round)
@@ -147,10 +146,9 @@ async def _round_start(request: RoundStarted) -> None:
         console.print(f"round {number} of {run} {'started' if created else 'was started before'}")
         if created:
             await report_if_not_started(bus, run)
-        elif (ended := await bus.find(events_of_type(RunFinished.TYPE, run))) is not None:
-            assert isinstance(ended.event.data, RunFinished)
+        elif (ended := await end_of(bus, run)) is not None:
             errors.print(
-                f"{run} has ended: {ended.event.data.status}. Continue with its model: fedbus run start --from {run}",
+                f"{run} has ended: {ended.status}. Continue with its model: fedbus run start --from {run}",
                 soft_wrap=True,
             )
             raise typer.Exit(1)

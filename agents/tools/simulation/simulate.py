@@ -20,8 +20,8 @@ from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.run_commands import begin_run
-from fedbus.agents.runtime.run_control.run_file import AnySources
 from fedbus.agents.runtime.run_control.run_setup import (
+    AnySources,
     RunSources,
     StoredSources,
     publish_start,

@@ -21,7 +21,7 @@ from fedbus.agents.labeller.label_file import write_label_file
 from fedbus.agents.labeller.service import serve
 from fedbus.agents.runtime import process
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, start_run, start_run_again
+from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunObjects, RunSources, start_run
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
@@ -126,7 +126,7 @@ async def test_a_dataset_with_a_repeated_user_starts_no_run(bus: Bus, unique_run
     ref = await bus.objects.put(twice.model_dump_json().encode())
     objects = {"dataset": ref.name, "artifacts": good.artifacts.name, "base_model": good.base_model.name}
     with pytest.raises(DataMismatchError, match="user user-000 is named more than once"):
-        await start_run_again(bus, unique_run, good.config, objects)
+        await start_run(bus, unique_run, good.config, RunObjects(**objects))
     assert await bus.find(events_of_type("run.started", unique_run)) is None
 
 

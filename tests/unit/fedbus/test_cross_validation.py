@@ -10,7 +10,7 @@ from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.experiments.cross_validation import plan_folds
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PartitionError
-from fedbus.run_settings import WrongArgumentError, file_of_arguments, with_sources
+from fedbus.run_settings import WrongArgumentError, run_of_arguments, with_sources
 
 
 def visits(folder, patients=60, **options):
@@ -36,7 +36,7 @@ def visits(folder, patients=60, **options):
 def test_impossible_folds_are_refused(patients, user, folds, problem, tmp_path):
     sources = RunSources(users=visits(tmp_path, patients, user=user).folder / "users")
     with pytest.raises(PartitionError, match=problem):
-        plan_folds(RunFile(file_of_arguments(None, {}, None, None).config, sources), folds, tmp_path)
+        plan_folds(RunFile(run_of_arguments(None, {}, None, None).config, sources), folds, tmp_path)
 
 
 def test_the_folder_of_prepared_data_stands_for_them(tmp_path):
@@ -50,7 +50,7 @@ def test_the_folder_of_prepared_data_stands_for_them(tmp_path):
 @pytest.mark.large
 def test_labels_that_only_the_person_explains_are_guessed(tmp_path):
     data = visits(tmp_path, user="patient")
-    folds = plan_folds(file_of_arguments(None, {}, data, None), 5, tmp_path)
+    folds = plan_folds(run_of_arguments(None, {}, data, None), 5, tmp_path)
     assert sorted(user for fold in folds for user in fold.held_out) == sorted(f"p{at}" for at in range(60))
     for run, held_out in folds:
         training = load_dataset(run.sources.users)

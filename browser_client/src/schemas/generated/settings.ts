@@ -5,10 +5,10 @@
 export const SETTING_HELP = {
   seed: 'Random seed. The same seed gives the same model, unless a quorum closes rounds early.',
   rounds: 'Number of rounds. Each round aggregates updates into a new model.',
-  users: 'Number of users, each with their own examples. At most 100,000 can have examples in fedbus.',
+  users: 'Number of users, each with their own examples.',
   images_per_user: 'Examples per user. With unequal sizes it is the average, with the partition by-user the maximum.',
   fraction: 'Fraction of the users that each round selects.',
-  strategy: 'Aggregation strategy, which combines updates into a model. It can be a class of your own, as module:Class.',
+  strategy: 'Aggregation strategy, which combines updates into a model. fedavg averages them.',
   strategy_settings: 'Settings of the strategy. The others keep their defaults.',
   max_update_norm: 'Largest allowed L2 norm of an update.',
   over_norm: 'Treatment of updates above the largest allowed norm: reject, or clip (scale down to that norm).',

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_file import objects_of
-from fedbus.agents.runtime.run_control.run_setup import start_run_again
+from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.tables import table_of
@@ -76,7 +76,7 @@ def test_a_backdoor_changes_images_of_hostile_users_and_no_true_label() -> None:
 def test_a_run_with_the_same_data_has_no_patches_left() -> None:
     run = attacked("backdoor")
     config = run.started.config.model_copy(update={"attack": None})
-    again = complete(start_run_again(run.bus, "again", config, objects_of(run.started).model_dump()))
+    again = complete(start_run(run.bus, "again", config, objects_of(run.started)))
     dataset = json.loads(run.bus.objects.read(again.dataset))
     honest = simulate("honest", config, sources(), SimulationOptions(workers=1, train=shifted))
     assert dataset == json.loads(honest.bus.objects.read(honest.started.dataset))

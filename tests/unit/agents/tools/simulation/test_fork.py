@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.data_models import read_run_with_model
 from fedbus.agents.runtime.run_control.from_run import fork_of, stored_sources, successor_of
 from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, merge_settings, run_of
-from fedbus.agents.runtime.run_control.run_setup import start_run_again
+from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.users import measure_users
@@ -110,12 +110,11 @@ def test_the_settings_file_of_a_fork_starts_the_same_run_again(run: SimulatedBus
     fork = forked(run, 2, tmp_path)
     file = tmp_path / "run.toml"
     file.write_text(as_toml(fork.started))
-    from fedbus.agents.runtime.run_control.run_file import RunObjects
+    from fedbus.agents.runtime.run_control.run_setup import RunObjects
 
     again = read_run_with_model(file)
     assert isinstance(again.sources, RunObjects)
-    objects = again.sources.model_dump()
-    started = complete(start_run_again(fork.bus, "again", again.config, objects, forked_from=again.sources.forked_from))
+    started = complete(start_run(fork.bus, "again", again.config, again.sources))
     assert (started.forked_from, started.dataset) == (fork.started.forked_from, fork.started.dataset)
 
 
@@ -123,7 +122,7 @@ def test_a_new_run_from_the_model_of_a_fork_is_no_fork(run: SimulatedBus, tmp_pa
     fork = forked(run, 2, tmp_path)
     successor = complete(successor_of(fork.bus, fork.started, None, {}))
     assert successor.file.sources.forked_from is None
-    started = complete(start_run_again(fork.bus, "new", successor.file.config, successor.file.sources.model_dump()))
+    started = complete(start_run(fork.bus, "new", successor.file.config, successor.file.sources))
     assert started.dataset == run.started.dataset
 
 
