@@ -6,7 +6,7 @@ import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Protocol
 
 from pydantic import AfterValidator
 
@@ -37,6 +37,16 @@ def sorted_names(names: Iterable[str]) -> tuple[str, ...]:
         return tuple(sorted(unique, key=int))
     except ValueError:
         return tuple(sorted(unique))
+
+
+class _Labelled(Protocol):
+    @property
+    def label(self) -> str | None: ...
+
+
+def labels_in(examples: Iterable[_Labelled]) -> tuple[str, ...]:
+    """Return the labels that occur, sorted as text."""
+    return tuple(sorted({example.label for example in examples if example.label is not None}))
 
 
 def as_given(classes: Sequence[str]) -> tuple[str, ...]:

@@ -29,7 +29,7 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, is_none
-from fedbus.data.tables.schema import Scaling, TableSchema, schema_file
+from fedbus.data.tables.schema import QuantityLabel, Scaling, TableSchema, schema_file
 from fedbus.data.user_dataset import BROKEN_TENSORS, FORMS, form_name
 
 MANIFEST_NAME = "manifest.json"
@@ -152,6 +152,11 @@ class DatasetManifest(Frozen):
     def has_windows(self) -> bool:
         """Whether the examples are windows of running text, which a model learns to continue."""
         return self.tokens is not None and self.vocabulary is None
+
+    @property
+    def quantity(self) -> QuantityLabel | None:
+        """The label of the table if it is a quantity, whose levels are the classes."""
+        return self.table.label if self.table is not None and isinstance(self.table.label, QuantityLabel) else None
 
     @model_validator(mode="after")
     def _has_one_form(self) -> Self:

@@ -1,4 +1,4 @@
-"""Put names, cells, counts and sizes into messages."""
+"""Report to people: notes and progress, and the wording of names, cells, counts and sizes in messages."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ _FEW_NOTES = 3
 """Largest number of notes of one kind that are not summarised."""
 Note = Callable[[str], object]
 """Takes a sentence about what was guessed, merged, skipped or left out."""
+Progress = Callable[[str, int, int | None], None]
+"""Receives the name of the current step, the number of finished items, and their total if it is known."""
 
 
 def printable(name: str) -> str:
@@ -49,6 +51,6 @@ def count_of(number: int, thing: str) -> str:
     return f"{number:,} {thing}{'' if number == 1 else 's'}"
 
 
-def listed(names: Iterable[str]) -> str:
+def listed(names: Iterable[str], shown: int = 5) -> str:
     """Return the first names for a message. A column of whole texts may have been chosen as labels."""
-    return some_of([short(name) for name in names])
+    return some_of([short(name) for name in names], shown)

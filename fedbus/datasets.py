@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import atexit
+import inspect
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
 from fedbus.artifacts.manifest import SUGGESTED, load_manifest
 from fedbus.bus.process.files import temporary_folder
-from fedbus.data.dataset import USERS, load_dataset
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.dataset import USERS
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
 from fedbus.data.tables.table import Table, table_of_frame
 from fedbus.data.wording import some_of
 
@@ -25,10 +26,15 @@ if TYPE_CHECKING:
 
 _SHOWN = 12
 """Classes, columns, notes and skipped rows that are printed. ``Dataset.summary`` has more."""
-_HELD_OUT_SHARE = 0.2
-"""Share of the examples that is kept for evaluation if the source has no part for it."""
 _INDENT = 10
 """Characters before the text of a printed line. The first line of each part has its name there."""
+_OPTIONS = {
+    option.name: option
+    for option in options_of(Preparation).values()
+    if option.name not in ("out", "held_out", "like", "for_new_model")
+}
+"""The options that ``prepare`` passes on as they are, by their names."""
+_Function = TypeVar("_Function", bound=Callable[..., object])
 _temporary = ExitStack()
 """Folders for datasets without a folder of their own. They are deleted when the program ends."""
 atexit.register(_temporary.close)
@@ -86,35 +92,27 @@ class Dataset:
         return f"<table><caption>{escape(first)}</caption>{rows}</table>"
 
 
+def _with_options(function: _Function) -> _Function:
+    """Put the options that ``function`` takes as ``**options`` into its signature and its docstring."""
+    signature = inspect.signature(function)
+    *parameters, _ = signature.parameters.values()
+    for option in _OPTIONS.values():
+        shown = str | os.PathLike[str] | None if option.is_path else option.value_type
+        parameters.append(parameters[-1].replace(name=option.name, default=option.default, annotation=shown))
+    vars(function)["__signature__"] = signature.replace(parameters=parameters)
+    lines = [f"{option.name}: {option.description()}" for option in _OPTIONS.values()]
+    function.__doc__ = inspect.cleandoc(function.__doc__ or "").replace("**options", "\n    ".join(lines))
+    return function
+
+
+@_with_options
 def prepare(
     source: str | os.PathLike[str] | DataFrame,
     out: str | os.PathLike[str] | None = None,
     *,
     held_out: float | str | os.PathLike[str] | DataFrame | None = None,
-    split: Literal["by-user", "within-users"] | None = None,
-    label: str | None = None,
-    user: str | None = None,
-    column: Sequence[str] = (),
-    without: Sequence[str] = (),
-    predict: Literal["classes", "quantity"] | None = None,
-    gaps: Literal["skip", "fill"] | None = None,
-    standardise: bool | None = None,
-    decimal: Literal[".", ","] | None = None,
-    dates: Literal["day-first", "month-first"] | None = None,
-    encoding: str | None = None,
-    sheet: str | None = None,
-    read_as: Literal["table", "text"] | None = None,
-    label_marks: Literal["class", "gap"] | None = None,
-    classes_from: int | str | None = None,
-    text: str | None = None,
-    tokens: int | None = None,
-    stride: int | None = None,
-    tokenizer: str | os.PathLike[str] | None = None,
-    user_pattern: str | None = None,
-    artifacts: str | os.PathLike[str] | None = None,
     like: str | os.PathLike[str] | Dataset | None = None,
-    seed: int = 0,
-    licence: str = "unknown",
+    **options: Any,
 ) -> Dataset:
     """Convert data for a run, like ``fedbus data prepare``, whose options have the same names.
 
@@ -123,55 +121,32 @@ def prepare(
         out: Folder for the datasets. By default, they are deleted when the program ends.
         held_out: Examples for evaluation: a fraction of the source, or another source. By default, the source's own
             test part, or else a fifth.
-        split: What a fraction holds out if the data name users: whole users, or some examples of every user. By
-            default, whole users if there are at least five.
-        label: Column to predict.
-        user: Column with the user of each row.
-        column: The only columns with input values.
-        without: Columns to leave out.
         like: An earlier dataset, whose columns, classes and scaling the new one gets.
+        **options
 
     Raises:
         QuestionError: The data can be read in several ways. The hint names the argument that decides.
         FedbusError: The data cannot be read, or an argument does not fit them.
     """
-    options = SourceOptions(
-        label=label,
-        user=user,
-        column=column,
-        without=without,
-        predict=predict,
-        gaps=gaps,
-        standardise=standardise,
-        decimal=decimal,
-        dates=dates,
-        encoding=encoding,
-        sheet=sheet,
-        read_as=read_as,
-        label_marks=label_marks,
-        classes_from=classes_from,
-        split=split,
-        text=text,
-        tokens=tokens,
-        stride=stride,
-        tokenizer=None if tokenizer is None else Path(tokenizer),
-        speaker=user_pattern,
-    )
+    if unknown := options.keys() - _OPTIONS.keys():
+        raise TypeError(f"prepare() got an unexpected keyword argument {min(unknown)!r}")
+    given: dict[str, Any] = {
+        _OPTIONS[name].field_name: Path(value) if _OPTIONS[name].is_path else value
+        for name, value in options.items()
+        if value is not None
+    }
     folder = Path(out) if out is not None else _temporary.enter_context(temporary_folder("data"))
     request = Preparation(
-        source=_source(source),
-        out=folder,
-        options=options,
-        model=None if artifacts is None else Path(artifacts),
+        _source(source),
+        folder,
         like=like.folder / USERS if isinstance(like, Dataset) else None if like is None else Path(like),
         held_out=held_out if held_out is None or isinstance(held_out, float) else _source(held_out),
-        default_share=_HELD_OUT_SHARE,
-        seed=seed,
-        licence=licence,
+        default_share=HELD_OUT_SHARE,
         for_new_model=True,
+        **given,
     )
     prepared = prepare_data(request)
-    users, evaluated = (load_dataset(path, verify=False) for path in prepared.folders)
+    users, evaluated = prepared.datasets
     return Dataset(folder, summarise(users.manifest.name, users, evaluated, prepared.notes))
 
 

@@ -6,7 +6,6 @@ the upload's folder. A separate process keeps the gateway responsive, and a file
 
 from __future__ import annotations
 
-import dataclasses
 import os
 import shlex
 import shutil
@@ -30,30 +29,26 @@ from fedbus.agents.gateway.data_messages import (
 )
 from fedbus.agents.gateway.photo_choices import LABELLER_OPTION, MODEL_OPTION, TRUTH, choose_for_photos
 from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import SHOWN_COLUMNS, summarise
 from fedbus.artifacts.suggested_build import build_command
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.formats.archives import content_of, is_archive, unpack
 from fedbus.data.formats.part_names import TRAIN
 from fedbus.data.formats.table_files import has_table, read_table
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions, options_of
 from fedbus.data.preparing.parts import read_json_parts
+from fedbus.data.wording import Progress
 
 UNPACKED = "unpacked"
 """Folder of the files of a ZIP archive, until all of them are unpacked."""
-HELD_OUT_SHARE = 0.2
-"""Share of the examples that is kept for evaluation if the source has no part for it. Every run needs some."""
 REPORT_S = 0.2
 """Seconds between two reports of progress, so that the gateway does not read thousands of them."""
 NICENESS = 10
 """Priority below that of the gateway and of clients on the same machine, which have deadlines."""
-_FILE_OPTIONS = ("tokenizer",)
-"""Options that name a file. The dashboard may not choose files of the gateway's machine."""
 
 
 def serve(work: Callable[[Request, Callable[[Report], None]], None]) -> None:
@@ -100,14 +95,14 @@ def prepare(request: Request, report: Callable[[Report], None]) -> None:
     preparation = Preparation(
         source,
         out,
-        options,
         model=pretrained,
         default_share=HELD_OUT_SHARE,
         name=request.name,
         for_new_model=pretrained is None,
+        **vars(options),
     )
     prepared = prepare_data(preparation, progress=progress)
-    users, held_out = (load_dataset(folder, verify=False) for folder in prepared.folders)
+    users, held_out = prepared.datasets
     notes = [_without_folder(note, request) for note in prepared.notes]
     notes += [f"{name} in the archive is a link, which was left out" for name in left_out]
     summary = summarise(request.name, users, held_out, notes)
@@ -155,7 +150,8 @@ def read_options(options: Mapping[str, Any]) -> SourceOptions:
     Raises:
         PreparationError: an option does not exist or has an invalid value.
     """
-    known = {field.name for field in dataclasses.fields(SourceOptions)}.difference(_FILE_OPTIONS)
+    # The dashboard may not choose files of the gateway's machine.
+    known = {name for name, option in options_of(SourceOptions).items() if not option.is_path}
     if unknown := options.keys() - known:
         raise PreparationError(f"the dashboard has no option {min(unknown)}")
     try:
@@ -177,7 +173,7 @@ def _without_folder(text: str, request: Request) -> str:
     return text.replace(f"{source}/", "").replace(source, request.name)
 
 
-def _source(folder: Path, progress: Callable[[str, int, int | None], None]) -> tuple[Path, tuple[str, ...]]:
+def _source(folder: Path, progress: Progress) -> tuple[Path, tuple[str, ...]]:
     """Return the file or folder to prepare, and the names of links in an archive.
 
     An archive is unpacked the first time, and then replaces the uploaded file.
@@ -188,7 +184,7 @@ def _source(folder: Path, progress: Callable[[str, int, int | None], None]) -> t
     unpacked = folder / UNPACKED
     # An earlier attempt may have been interrupted.
     shutil.rmtree(unpacked, ignore_errors=True)
-    result = unpack(source, unpacked, progress=lambda share: progress("unpacking", round(100 * share), 100))
+    result = unpack(source, unpacked, progress=progress)
     shutil.rmtree(folder / SOURCE)
     unpacked.rename(folder / SOURCE)
     return content_of(folder / SOURCE), result.left_out

@@ -11,6 +11,7 @@ from fedbus.agents.runtime.run_control.data_summary import SMALL, PhotoChoices
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.errors import FedbusError
+from fedbus.data.class_names import labels_in
 from fedbus.data.errors import QuestionError
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.sources import read_source
@@ -45,7 +46,7 @@ def choose_for_photos(
     read = read_source(source, options) if source.is_dir() else None
     if not isinstance(read, list):
         return None, None
-    classes = sorted({photo.label for photo in read if photo.label is not None})
+    classes = labels_in(read)
     # A model cannot learn to tell a single class from others.
     photos = choose(classes if len(classes) > 1 else (), chosen)
     if photos.model == SMALL:

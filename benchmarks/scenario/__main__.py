@@ -35,10 +35,11 @@ from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
+from fedbus.data.preparing.options import Preparation
 
 LABELLING = LabellingSpec(provider="model", model=EXAMPLE_MODEL)
 HELD_OUT_SHARE = 0.2

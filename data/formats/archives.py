@@ -8,7 +8,7 @@ import stat
 import tarfile
 import zipfile
 import zlib
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath, PureWindowsPath
@@ -16,7 +16,7 @@ from typing import IO
 
 from fedbus.data.errors import ArchiveError
 from fedbus.data.file_access import MAX_RATIO
-from fedbus.data.wording import printable, quoted, short, size_text
+from fedbus.data.wording import Progress, printable, quoted, short, size_text
 
 MAX_FILES = 200_000
 """Most files in an archive. ImageNet's validation images are 50,000."""
@@ -60,7 +60,7 @@ def unpack(
     *,
     max_files: int = MAX_FILES,
     max_bytes: int = MAX_BYTES,
-    progress: Callable[[float], None] = lambda share: None,
+    progress: Progress = lambda step, done, total: None,
 ) -> Unpacked:
     """Unpack a ZIP or tar file into an empty folder, which is created if necessary.
 
@@ -71,7 +71,7 @@ def unpack(
         folder: the folder to write to.
         max_files: maximum number of files.
         max_bytes: maximum size of all files together.
-        progress: called with the unpacked share of all bytes, from 0 to 1.
+        progress: called with the unpacked percentage of all bytes.
 
     Raises ArchiveError if the archive is damaged, encrypted or exceeds a limit, or if a file would be outside `folder`.
     """
@@ -89,7 +89,7 @@ def unpack(
                 with target.open("wb") as unpacked:
                     while block := packed.read(_BLOCK):
                         unpacked.write(block)
-                        progress(min(1, share + step * packed.tell()))
+                        progress("unpacking", round(100 * min(1, share + step * packed.tell())), 100)
     except NotImplementedError as error:
         raise ArchiveError(
             f"{name} is packed in a way that fedbus cannot read: {error}",

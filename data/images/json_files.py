@@ -6,10 +6,9 @@ One file maps image ids to labels, the other maps image ids to images as data UR
 from __future__ import annotations
 
 import base64
-import contextlib
 import io
 import json
-from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
@@ -63,7 +62,7 @@ def import_sources(labels: Path | None, images: Path) -> list[ImageSource]:
             f"{labels} has labels for {len(unknown)} images that are not in {images}, such as {unknown[0]!r}",
             hint="export both files from the same dataset",
         )
-    return [ImageSource(name, label_of.get(name), _opener(url)) for name, url in urls.items()]
+    return [ImageSource(name, label_of.get(name), partial(_decoded, url)) for name, url in urls.items()]
 
 
 def _data_url(image: Any) -> str:
@@ -85,17 +84,12 @@ def _read_strings(path: Path) -> dict[str, str]:
     return {printable(name): printable(value) for name, value in content.items()}
 
 
-def _opener(url: str) -> Callable[[], contextlib.AbstractContextManager[Path | IO[bytes]]]:
-    @contextlib.contextmanager
-    def open_url() -> Iterator[Path | IO[bytes]]:
-        # Some programs write only the base64 text, without the header of a data URL.
-        header, comma, body = url.partition(",") if url.startswith("data:") else ("base64", ",", url)
-        if not comma or not header.endswith("base64"):
-            raise ImageFileError("not a base64 data URL")
-        try:
-            content = base64.b64decode(body, validate=True)
-        except ValueError as error:
-            raise ImageFileError(f"malformed base64: {error}") from error
-        yield io.BytesIO(content)
-
-    return open_url
+def _decoded(url: str) -> IO[bytes]:
+    # Some programs write only the base64 text, without the header of a data URL.
+    header, comma, body = url.partition(",") if url.startswith("data:") else ("base64", ",", url)
+    if not comma or not header.endswith("base64"):
+        raise ImageFileError("not a base64 data URL")
+    try:
+        return io.BytesIO(base64.b64decode(body, validate=True))
+    except ValueError as error:
+        raise ImageFileError(f"malformed base64: {error}") from error

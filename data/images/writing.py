@@ -5,12 +5,10 @@ The folder is written in steps, so that an interrupted preparation can be contin
 
 from __future__ import annotations
 
-import contextlib
 import stat
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import IO, Literal
@@ -19,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME
-from fedbus.data.class_names import ClassLookup
+from fedbus.data.class_names import ClassLookup, labels_in
 from fedbus.data.dataset import (
     JOURNAL_NAME,
     MANIFEST_NAME,
@@ -36,7 +34,7 @@ from fedbus.data.dataset import (
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, as_size
 from fedbus.data.images.decoding import Levels, open_upright, read_image, read_levels, read_shape
-from fedbus.data.wording import some_of
+from fedbus.data.wording import Progress, some_of
 
 FLUSH_BYTES = 16 * 1024 * 1024
 """Bytes of decoded images that are collected before they are written."""
@@ -56,11 +54,14 @@ _MEASURED = 50
 
 @dataclass(frozen=True)
 class ImageSource:
-    """An image to prepare: its unique name, its class and user if known, and a function that opens it."""
+    """An image to prepare: its unique name, and its class and user if known.
+
+    `open` returns its file or its bytes, or raises ImageFileError.
+    """
 
     name: str
     label: str | None
-    open: Callable[[], contextlib.AbstractContextManager[Path | IO[bytes]]]
+    open: Callable[[], Path | IO[bytes]]
     user: str | None = None
 
 
@@ -87,7 +88,7 @@ def prepare(
     directory: Path,
     target: Target,
     *,
-    progress: Callable[[int], None] = lambda done: None,
+    progress: Progress = lambda step, done, total: None,
 ) -> DatasetManifest:
     """Write the images of the sources into a dataset folder, and return its manifest.
 
@@ -114,7 +115,7 @@ def prepare(
     try:
         for done, source in enumerate(sources, 1):
             preparation.add(source)
-            progress(done)
+            preparation.report(done)
     except BaseException:
         # Keep the images that were decoded before an interruption.
         preparation.flush(last=True)
@@ -122,10 +123,7 @@ def prepare(
     preparation.flush()
     manifest = preparation.manifest()
     if not manifest.images:
-        raise PreparationError(
-            f"none of the {len(sources)} files is a readable image{_first_reason(manifest.skipped)}",
-            hint="a folder counts as text only if all its files are UTF-8 text and none is empty",
-        )
+        raise _none_readable(len(sources), manifest.skipped)
     write_manifest(directory / MANIFEST_NAME, manifest)
     for path in old_files.difference(part.path for part in manifest.parts):
         (directory / path).unlink(missing_ok=True)
@@ -151,13 +149,8 @@ def labelled_as(
     return labelled, dict(sorted(unclear.items()))
 
 
-def opener(path: Path, problem: str = "") -> Callable[[], contextlib.AbstractContextManager[Path | IO[bytes]]]:
-    """Return a function that opens an image file, or raises ImageFileError with `problem` or why it cannot be read."""
-    return partial(_open_file, path, problem)
-
-
-@contextlib.contextmanager
-def _open_file(path: Path, problem: str) -> Iterator[Path | IO[bytes]]:
+def image_file(path: Path, problem: str = "") -> Path:
+    """Return the path of an image file, or raise ImageFileError with `problem` or with why it cannot be read."""
     if problem:
         raise ImageFileError(problem)
     try:
@@ -169,11 +162,27 @@ def _open_file(path: Path, problem: str) -> Iterator[Path | IO[bytes]]:
         raise ImageFileError("not a regular file")
     if status.st_size == 0:
         raise ImageFileError("empty file")
-    yield path
+    return path
 
 
-def _first_reason(skipped: Sequence[SkippedEntry]) -> str:
-    return f"; {skipped[0].source}: {skipped[0].reason}" if skipped else ""
+def check_readable(sources: Sequence[ImageSource], target: Target) -> None:
+    """Raise PreparationError unless at least one of the images can be read."""
+    skipped = []
+    for source in sources:
+        try:
+            read_image(source.open(), target.image, target.resizing)
+            return
+        except ImageFileError as error:
+            skipped.append(SkippedEntry(source=source.name[:MAX_SOURCE], reason=error.message))
+    raise _none_readable(len(sources), skipped)
+
+
+def _none_readable(files: int, skipped: Sequence[SkippedEntry]) -> PreparationError:
+    reason = f"; {skipped[0].source}: {skipped[0].reason}" if skipped else ""
+    return PreparationError(
+        f"none of the {files} files is a readable image{reason}",
+        hint="a folder counts as text only if all its files are UTF-8 text and none is empty",
+    )
 
 
 def _read_earlier(directory: Path) -> dict[str, DatasetManifest]:
@@ -203,8 +212,8 @@ def _can_continue(earlier: DatasetManifest, target: Target, sources: Mapping[str
     if earlier.grey_range is not None or not earlier.images:
         return target.grey_range in (None, earlier.grey_range)
     # Without a range, images with more than 8 bits per pixel have been scaled one by one. One file shows what they are.
-    with contextlib.suppress(ImageFileError), sources[earlier.images[0].source].open() as opened:
-        return read_levels(opened) is None
+    with suppress(ImageFileError):
+        return read_levels(sources[earlier.images[0].source].open()) is None
     return True
 
 
@@ -237,7 +246,7 @@ class _Preparation:
     directory: Path
     target: Target
     sources: Sequence[ImageSource]
-    progress: Callable[[int], None]
+    progress: Progress
     used_files: set[str]
     grey_range: GreyRange | None = None
     entries: list[ImageEntry] = field(default_factory=list)
@@ -249,6 +258,10 @@ class _Preparation:
 
     def __post_init__(self) -> None:
         self.grey_range = self.target.grey_range
+
+    def report(self, done: int) -> None:
+        """Report the number of sources that have been handled."""
+        self.progress(f"preparing {self.directory.name}", done, len(self.sources))
 
     def continue_from(self, earlier: DatasetManifest, sources: Mapping[str, ImageSource]) -> None:
         """Keep the images of an earlier dataset, with the labels and users that the sources have."""
@@ -270,8 +283,7 @@ class _Preparation:
                 raise ImageFileError(f"its name has {len(source.name)} characters; 1 to {MAX_ID} are allowed")
             if source.label is not None and len(source.label) > MAX_CLASS_NAME:
                 raise ImageFileError(f"its class name has {len(source.label)} characters; {MAX_CLASS_NAME} are allowed")
-            with source.open() as opened:
-                image = read_image(opened, self.target.image, self.target.resizing, grey_range=self.common_range)
+            image = read_image(source.open(), self.target.image, self.target.resizing, grey_range=self.common_range)
         except ImageFileError as error:
             self.skipped.append(SkippedEntry(source=source.name[:MAX_SOURCE], reason=error.message))
             return
@@ -286,10 +298,10 @@ class _Preparation:
         if self.grey_range is None:
             common: Levels | None = None
             for done, source in enumerate(self.sources, 1):
-                with contextlib.suppress(ImageFileError), source.open() as opened:
-                    levels = read_levels(opened)
+                with suppress(ImageFileError):
+                    levels = read_levels(source.open())
                     common = levels if common is None else common if levels is None else common.merge(levels)
-                self.progress(done)
+                self.report(done)
             if common is None:
                 raise ImageFileError("changed while it was read")
             self.grey_range = common.range()
@@ -313,9 +325,6 @@ class _Preparation:
 
     def manifest(self) -> DatasetManifest:
         """Return the manifest of the images so far."""
-        classes = self.target.classes
-        if classes is None:
-            classes = tuple(sorted({entry.label for entry in self.entries if entry.label is not None}))
         return DatasetManifest(
             name=self.target.name,
             licence=self.target.licence,
@@ -323,7 +332,7 @@ class _Preparation:
             image=self.target.image,
             resizing=self.target.resizing,
             grey_range=self.grey_range,
-            classes=classes,
+            classes=labels_in(self.entries) if self.target.classes is None else self.target.classes,
             images=tuple(self.entries),
             skipped=tuple(self.skipped),
             parts=tuple(self.parts),
@@ -346,8 +355,8 @@ def oblong_format(sources: Sequence[ImageSource]) -> ImageFormat | None:
     channels = _channels(list(_shapes(sources)))
     common = None
     for source in _sample(sources):
-        with suppress(ImageFileError), source.open() as opened:
-            _, (width, height) = open_upright(opened)
+        with suppress(ImageFileError):
+            _, (width, height) = open_upright(source.open())
             # The first photo ends the search, because decoding large photos takes long.
             if common not in (None, (height, width)) or _is_photo(height, width, channels):
                 return None
@@ -379,8 +388,8 @@ def _sample(sources: Sequence[ImageSource]) -> Sequence[ImageSource]:
 def _shapes(sources: Sequence[ImageSource]) -> Iterator[tuple[int, int]]:
     """Yield the shorter side and the channels of some images."""
     for source in _sample(sources):
-        with suppress(ImageFileError), source.open() as opened:
-            yield read_shape(opened)
+        with suppress(ImageFileError):
+            yield read_shape(source.open())
 
 
 def _channels(shapes: Sequence[tuple[int, int]]) -> Literal[1, 3]:

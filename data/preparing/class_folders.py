@@ -9,7 +9,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -21,7 +21,7 @@ from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_nam
 from fedbus.data.formats.table_files import verdict_on
 from fedbus.data.formats.text_files import is_chat
 from fedbus.data.images.decoding import image_suffixes
-from fedbus.data.images.writing import ImageSource, opener
+from fedbus.data.images.writing import ImageSource, image_file
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.wording import Note, count_of, printable, some_of
@@ -359,14 +359,8 @@ def folder_sources(
     sources = []
     for relative, path, problem in files:
         label, user = roles[relative.parts[:-1]]
-        sources.append(
-            ImageSource(
-                printable(relative.as_posix()),
-                None if label is None else printable(label),
-                opener(path, problem),
-                None if user is None else printable(user)[:MAX_ID],
-            )
-        )
+        name, open_file = printable(relative.as_posix()), partial(image_file, path, problem)
+        sources.append(ImageSource(name, label and printable(label), open_file, user and printable(user)[:MAX_ID]))
     return sources
 
 

@@ -1,79 +1,155 @@
-"""Options for reading a source of data."""
+"""Declare the options of preparing data.
 
+Each field that is declared with `_option` is an option of ``fedbus data prepare`` and an argument of
+``fedbus.prepare``. The dashboard can set those of `SourceOptions` for an upload, unless they name a file.
+"""
+
+# `_option` returns a field, and no shared default value.
+# ruff: noqa: RUF009
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import MISSING, dataclass, field, fields, replace
+from functools import cache
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal, get_args, get_origin, get_type_hints
 
+from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.errors import PreparationError
-from fedbus.data.splits import Split
+from fedbus.data.images.writing import PHOTO_SIZE
+from fedbus.data.splits import MIN_USERS, Split
 from fedbus.data.tables.label import LabelMarks
 from fedbus.data.tables.notation import Decimal
+from fedbus.data.tables.table import Table
 
-Gaps = Literal["skip", "fill"]
-Predict = Literal["classes", "quantity"]
-Dates = Literal["day-first", "month-first"]
-ReadAs = Literal["table", "text"]
+HELD_OUT_SHARE = 0.2
+"""Share of the examples that is held out for a run if neither an option nor the source has examples for evaluation."""
+TOKENS = 64
+"""Default length of a window of text, in tokens."""
 TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")
 """Options that have an effect on text files."""
 _ALWAYS = ("split", "read_as")
 """Options that are allowed for every source."""
-TOKENS = 64
-"""Default length of a window of text, in tokens."""
+_FOLDERS, _TABLES, _TEXTS = "Folders of images or texts", "Tables", "Texts"
 
 
 @dataclass(frozen=True)
-class SourceOptions:
-    """Options of ``fedbus data prepare`` for reading a source.
-
-    `speaker` is the option ``--user-pattern``. Each other field is the option of the same name.
+class Option:
+    """An option of preparing data.
 
     Attributes:
-        label: column with the labels.
-        user: column with the user of each row.
-        column: the only columns with input values.
-        text: column with texts. With `label`, the texts are classified, and else a model learns to continue them.
-        standardise: scale numbers to mean 0 and standard deviation 1. `None` means: unless they are for a given model.
-        speaker: pattern of the beginning of lines that name the user of a text. If empty, chats stay as they are.
-        tokenizer: file of a tokenizer, or name of a model on the Hugging Face hub. By default, each byte is a token.
-        tokens: tokens of an example.
-        stride: tokens between the beginnings of two windows of text, by default an eighth of `tokens`.
-        without: columns to leave out, or folders of images or texts.
-        gaps: whether rows with missing numbers are skipped, or get the mean of the column.
-        predict: whether the label is one of several classes or a quantity. By default, its values decide.
-        decimal: decimal sign of the numbers in a table.
-        dates: order of dates such as 05/01/2024.
-        encoding: encoding of text files, such as cp1250.
-        sheet: sheet of a spreadsheet.
-        classes_from: level of the folders that are the classes. 1 is the level directly below the source.
-            "1+2" joins the names on two levels.
-        read_as: whether a text file is a table or prose. By default, its ending and content decide.
-        label_marks: whether labels such as NA, - and ? are classes, or mean that a row has no label.
-        split: whether a held-out share consists of whole users. By default, it does if the data allow it.
+        default_text: what happens without the option, if its default value does not show that.
+        group: its heading in the help of the command.
+        name: its name in Python and, with dashes, on the command line. By default, that of its field.
+        alias: another flag on the command line.
+        least: its smallest value on the command line. `most` is the largest.
+        field_name: name of its field, which the dashboard uses too. `value_type` and `default` are those of the field.
     """
 
-    label: str | None = None
-    user: str | None = None
-    column: Sequence[str] = ()
-    text: str | None = None
-    standardise: bool | None = None
-    speaker: str | None = None
-    tokenizer: Path | None = None
-    tokens: int | None = None
-    stride: int | None = None
-    without: Sequence[str] = ()
-    gaps: Gaps | None = None
-    predict: Predict | None = None
-    decimal: Decimal | None = None
-    dates: Dates | None = None
-    encoding: str | None = None
-    sheet: str | None = None
-    classes_from: int | str | None = None
-    read_as: ReadAs | None = None
-    label_marks: LabelMarks | None = None
-    split: Split | None = None
+    help: str
+    default_text: str
+    group: str | None
+    name: str = ""
+    alias: str = ""
+    metavar: str | None = None
+    least: int | None = None
+    most: int | None = None
+    field_name: str = ""
+    value_type: Any = None
+    default: Any = None
+
+    @property
+    def flag(self) -> str:
+        """Its name on the command line."""
+        return f"--{self.name.replace('_', '-')}"
+
+    @property
+    def is_repeated(self) -> bool:
+        """Whether it has several values."""
+        return get_origin(self.value_type) is Sequence
+
+    @property
+    def is_path(self) -> bool:
+        """Whether it can name a file or a folder."""
+        return Path in (self.value_type, *get_args(self.value_type))
+
+    def description(self, addition: str = "") -> str:
+        """Return its help, followed by a further sentence and its default."""
+        return " ".join(filter(None, (self.help, addition, self.default_text and f"Default: {self.default_text}.")))
+
+
+def _option(help: str, default_text: str = "", group: str | None = None, *, default: Any = None, **more: Any) -> Any:
+    """Return the field of an option. `more` are further attributes of `Option`."""
+    return field(default=default, metadata={"option": Option(help, default_text, group, **more)})
+
+
+@dataclass(frozen=True, kw_only=True)
+class SourceOptions:
+    """Options for reading a source."""
+
+    split: Split | None = _option(
+        "What a fraction holds out if the data name users: whole users, or some examples of every user.",
+        f"by-user with at least {MIN_USERS} users",
+    )
+    classes_from: int | str | None = _option(
+        "Level of the folders that are the classes: 1 for those directly below the source. 1+2 joins the names on two "
+        "levels.",
+        "detected",
+        _FOLDERS,
+        metavar="LEVEL",
+    )
+    label: str | None = _option(
+        "Column with the labels.", "label, class, target or y, or the only column that may be", _TABLES
+    )
+    user: str | None = _option("Column with the user of each row, such as the patient.", group=_TABLES)
+    column: Sequence[str] = _option("Column with input values.", "all that tell a model something", _TABLES, default=())
+    without: Sequence[str] = _option("Column to leave out, or name of folders of images.", group=_TABLES, default=())
+    standardise: bool | None = _option(
+        "Scale each column of numbers to mean 0 and standard deviation 1.", "yes without --artifacts", _TABLES
+    )
+    gaps: Literal["skip", "fill"] | None = _option(
+        "Rows with missing numbers: skip them, or fill in the mean of the column.", "skip", _TABLES
+    )
+    predict: Literal["classes", "quantity"] | None = _option(
+        "Whether a model predicts one of several classes or a quantity.", "the labels decide", _TABLES
+    )
+    label_marks: LabelMarks | None = _option(
+        "Whether labels such as NA, - and ? are classes or gaps.", "the other labels decide", _TABLES
+    )
+    read_as: Literal["table", "text"] | None = _option(
+        "Whether text files are tables, or prose to continue.", "detected", _TABLES
+    )
+    decimal: Decimal | None = _option("Decimal sign of the numbers.", "the one that they show", _TABLES)
+    dates: Literal["day-first", "month-first"] | None = _option(
+        "Order of dates such as 05/01/2024.", "the one that they show", _TABLES
+    )
+    encoding: str | None = _option("Encoding of the file, such as cp1250.", "detected", _TABLES)
+    sheet: str | None = _option("Sheet of a spreadsheet.", "the longest", _TABLES)
+    text: str | None = _option(
+        "Column with texts. With --label, a model classifies them; else it learns to continue them.", group=_TABLES
+    )
+    tokens: int | None = _option(
+        "Tokens per example.",
+        f"{TOKENS}, or for texts to classify the length that cuts few of them",
+        _TEXTS,
+        least=1,
+        most=65_536,
+    )
+    stride: int | None = _option("Tokens between the starts of two examples.", "an eighth of --tokens", _TEXTS, least=1)
+    tokenizer: Path | None = _option(
+        "File tokenizer.json, or name of a model on the Hugging Face hub.",
+        "that of --artifacts, or each byte is a token",
+        _TEXTS,
+        metavar="FILE|MODEL",
+    )
+    speaker: str | None = _option(
+        "Pattern at the beginning of lines that names the user of the following text, such as '(.+):' if each speech "
+        "is a paragraph below its speaker, or '([A-Z ]+):' for names in capitals.",
+        "each person of a chat is a user, or else each file. '' keeps a chat as it is",
+        _TEXTS,
+        name="user_pattern",
+        metavar="REGEX",
+    )
 
     @property
     def day_first(self) -> bool | None:
@@ -93,9 +169,72 @@ class SourceOptions:
         return (*single, *self.column, *self.without)
 
     def reject_except(self, allowed: Sequence[str], source: str) -> None:
-        """Raise PreparationError if an option is set that has no effect on this kind of source."""
-        if unused := [name for name, value in vars(self).items() if value and name not in (*allowed, *_ALWAYS)]:
-            option = "user-pattern" if unused[0] == "speaker" else unused[0].replace("_", "-")
-            is_text = tuple(allowed) == TEXT_OPTIONS and self.column_names
-            hint = "if it has a table, add --read-as table" if is_text else "see fedbus data prepare --help"
-            raise PreparationError(f"--{option} does not apply to {source}", hint=hint)
+        """Raise PreparationError if an option is set that has no effect on a source. `allowed` are names of fields."""
+        for name, option in options_of(SourceOptions).items():
+            if getattr(self, name) and name not in (*allowed, *_ALWAYS):
+                is_text = tuple(allowed) == TEXT_OPTIONS and self.column_names
+                hint = "if it has a table, add --read-as table" if is_text else "see fedbus data prepare --help"
+                raise PreparationError(f"{option.flag} does not apply to {source}", hint=hint)
+
+
+@dataclass(frozen=True)
+class Preparation(SourceOptions):
+    """A request to prepare a dataset.
+
+    Attributes:
+        source: a file or folder in any supported format, also in an archive, or a table in memory.
+        name: name of the dataset. By default, that of the source.
+        default_share: fraction to hold out without `held_out`, unless the source has its own part for evaluation.
+    """
+
+    source: Path | Table
+    out: Path = _option(
+        "Folder for the dataset. A repeated command converts only new images, or all if some were removed.",
+        default=MISSING,
+        alias="-o",
+    )
+    model: Path | None = _option(
+        "Folder of the model to train: training artifacts, or the output of save_pretrained. It sets the image size, "
+        "the preprocessing and the classes.",
+        "the default model, with the classes that occur in the data",
+        name="artifacts",
+        alias="--model",
+    )
+    held_out: float | Path | Table | None = _option(
+        "Examples for evaluation: a fraction of the source such as 0.1, or another source.",
+        f"the source's own test part, if it has one. --out then gets two datasets, {USERS} and {HELD_OUT}",
+        metavar="FRACTION|SOURCE",
+    )
+    like: Path | None = _option(
+        "Earlier dataset, or its file schema.json. The new one gets its columns, classes and scaling.",
+        metavar="DATASET",
+    )
+    for_new_model: bool = _option(
+        f"Keep colours and up to {PHOTO_SIZE} x {PHOTO_SIZE} pixels.",
+        "grey with 28 x 28 pixels, as the default model takes images",
+        _FOLDERS,
+        default=False,
+    )
+    seed: int = _option(
+        "Random seed for the order of the examples and the choice of held-out ones.", default=0, least=0
+    )
+    licence: str = _option("Licence of the data.", default="unknown")
+    name: str = ""
+    default_share: float | None = None
+
+
+@cache
+def options_of(declaring: type[SourceOptions]) -> dict[str, Option]:
+    """Return the options of `SourceOptions` or `Preparation` by the names of their fields, the inherited ones last."""
+    types = get_type_hints(declaring)
+    return {
+        each.name: replace(
+            option,
+            name=option.name or each.name,
+            field_name=each.name,
+            value_type=types[each.name],
+            default=each.default,
+        )
+        for each in sorted(fields(declaring), key=lambda each: each.name not in declaring.__annotations__)
+        if (option := each.metadata.get("option"))
+    }

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import io
 import os
 import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import islice, takewhile
 from pathlib import Path, PurePosixPath
 from typing import IO, Any
@@ -23,7 +22,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.file_access import files_below, is_hidden
 from fedbus.data.formats.table_files import ENDINGS, read_table
 from fedbus.data.images.decoding import image_suffixes
-from fedbus.data.images.writing import ImageSource, opener
+from fedbus.data.images.writing import ImageSource, image_file
 from fedbus.data.preparing.table_rows import row_entries
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import printable, short, some_of
@@ -104,7 +103,7 @@ def named_images(
             unusable.append(_unusable(name, "its row has no label"))
         else:
             label = names[0] if names else None
-            images.append(ImageSource(printable(name), label, opener(folder / name), users[numbers[0]]))
+            images.append(ImageSource(printable(name), label, partial(image_file, folder / name), users[numbers[0]]))
     if len(contradictions) > len(images):
         raise TableError(
             f"{table.source} gives most images several labels, such as {contradictions[0].name}",
@@ -238,7 +237,7 @@ def _stems(folder: Path) -> set[str]:
 
 
 def _unusable(name: str, reason: str) -> ImageSource:
-    return ImageSource(printable(name), None, opener(Path(name), reason))
+    return ImageSource(printable(name), None, partial(image_file, Path(name), reason))
 
 
 def image_column(table: Table) -> str | None:
@@ -257,24 +256,19 @@ def image_sources(
     `labels` and `users` have one entry for each row.
     """
     return [
-        ImageSource(table.row(index), label, _opener(image), user)
+        ImageSource(table.row(index), label, partial(_encoded, image), user)
         for index, (image, label, user) in enumerate(
             zip(table.column(images, "--column").tolist(), labels, users, strict=True)
         )
     ]
 
 
-def _opener(image: Any) -> Callable[[], contextlib.AbstractContextManager[Path | IO[bytes]]]:
-    @contextlib.contextmanager
-    def open_image() -> Iterator[Path | IO[bytes]]:
-        if image and image["bytes"]:
-            yield io.BytesIO(image["bytes"])
-        elif image and image["path"] and Path(image["path"]).is_file():
-            yield Path(image["path"])
-        else:
-            raise ImageFileError("the dataset has neither the image nor the path of an existing file")
-
-    return open_image
+def _encoded(image: Any) -> Path | IO[bytes]:
+    if image and image["bytes"]:
+        return io.BytesIO(image["bytes"])
+    if image and image["path"] and Path(image["path"]).is_file():
+        return Path(image["path"])
+    raise ImageFileError("the dataset has neither the image nor the path of an existing file")
 
 
 def images_of(

@@ -282,8 +282,7 @@ def _rows(table: Table) -> None:
 
 def _exchange(data: bytes) -> None:
     for source in import_sources(None, _file("images.json", data))[:4]:
-        with source.open() as stream:
-            read_image(stream, ImageFormat(size=8, channels=1), Resizing())
+        read_image(source.open(), ImageFormat(size=8, channels=1), Resizing())
 
 
 def _range(data: bytes) -> None:

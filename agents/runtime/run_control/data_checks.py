@@ -20,7 +20,7 @@ from fedbus.data.tables.schema import (
     TableSchema,
     YesNoColumn,
 )
-from fedbus.data.wording import short, some_of
+from fedbus.data.wording import listed, short, some_of
 
 _NAMED = 3
 """Maximum number of classes, categories or columns that an error message lists. ImageNet has a thousand classes."""
@@ -159,8 +159,7 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
     Raises:
         DataMismatchError: the users have no example of a held-out class.
     """
-    schema = users.manifest.table
-    if users.manifest.has_windows or (schema is not None and isinstance(schema.label, QuantityLabel)):
+    if users.manifest.has_windows or users.manifest.quantity:
         return
     trained = {entry.label for entry in users.manifest.images}
     evaluated = Counter(entry.label for entry in held_out.manifest.images if entry.label is not None)
@@ -171,7 +170,8 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
         return
     known = [name for name in users.classes if name in trained]
     raise DataMismatchError(
-        f"{evaluated_on} has the classes {_listed(unknown)}, which no user has; {folder} has {_listed(known)}",
+        f"{evaluated_on} has the classes {listed(unknown, _NAMED)}, which no user has; "
+        f"{folder} has {listed(known, _NAMED)}",
         hint="write the same class alike in both, or leave classes out that no user has, and prepare the data again",
     )
 
@@ -179,7 +179,7 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
 def _difference(one: str, names: Sequence[str], other: str, other_names: Sequence[str]) -> str:
     """Name what only one side has. ``one`` and ``other`` are the names of the sides."""
     differences = [
-        f"only {side} has {_listed(own)}"
+        f"only {side} has {listed(own, _NAMED)}"
         for side, own in (
             (one, [name for name in names if name not in set(other_names)]),
             (other, [name for name in other_names if name not in set(names)]),
@@ -187,7 +187,3 @@ def _difference(one: str, names: Sequence[str], other: str, other_names: Sequenc
         if own
     ]
     return "; ".join(differences) or "the same names in another order"
-
-
-def _listed(names: Sequence[str]) -> str:
-    return some_of([short(name) for name in names], _NAMED)

@@ -28,6 +28,7 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
 )
 from fedbus.data.tokens import BYTES, PADDING
+from fedbus.data.wording import some_of
 
 SHOWN_CLASSES, SHOWN_COLUMNS, SHOWN_SKIPPED = 100, 500, 50
 """Maximum numbers of entries in a summary. More than that is unreadable and would make the summary large."""
@@ -162,8 +163,8 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
             "user": table.user or "",
             "decimal": table.decimal,
         }
-    if table is not None and isinstance(table.label, QuantityLabel):
-        facts["quantity"] = _quantity(table.label, counts + held)
+    if manifest.quantity:
+        facts["quantity"] = _quantity(manifest.quantity, counts + held)
     elif not manifest.has_windows:
         # Classes without examples come last, but are listed: they are probably misspelt.
         order = sorted(manifest.classes, key=lambda label: -counts[label] - held[label])
@@ -197,9 +198,7 @@ def summarise_column(column: Column) -> ColumnSummary:
         case DateColumn(name=name, first=first):
             return ColumnSummary(name=name, type="date", content=f"from {first}")
         case CategoryColumn(name=name, categories=categories):
-            more = len(categories) - SHOWN_CATEGORIES
-            words = ", ".join(categories[:SHOWN_CATEGORIES]) + (f" and {more} more" if more > 0 else "")
-            return ColumnSummary(name=name, type="words", content=words)
+            return ColumnSummary(name=name, type="words", content=some_of(categories, SHOWN_CATEGORIES))
 
 
 def _kind(manifest: DatasetManifest) -> Literal["images", "vectors", "windows", "texts"]:

@@ -9,21 +9,18 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, PreparedData, Progress
+from fedbus.agents.runtime.run_control.data_preparation import PreparedData
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import busy_with, progress_bar
+from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import USERS, DatasetManifest
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.tables.schema import QuantityLabel
-from fedbus.data.wording import printable, some_of
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
+from fedbus.data.wording import Progress, printable, some_of
 
 SHOWN = 10
 """Maximum number of names or skipped files that a message lists."""
-HELD_OUT_SHARE = 0.2
-"""Share of the examples to hold out in the suggested commands."""
-_OPTIONS = {"speaker": "user-pattern"}
-"""Options of the command line whose names differ from those in `SourceOptions`."""
 ARTIFACTS = "vit-head"
 """Artifact folder in the suggested commands."""
 
@@ -47,10 +44,9 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
     unlabelled = [entry.source for entry in manifest.images if entry.label is None]
     labelled = len(manifest.images) - len(unlabelled)
     size = f"{out}: {len(manifest.images)} {manifest.form}"
-    is_quantity = manifest.table is not None and isinstance(manifest.table.label, QuantityLabel)
     if not with_labels:
         print_line(size)
-    elif is_quantity:
+    elif manifest.quantity:
         print_line(f"{size}, each with a quantity")
     elif manifest.classes:
         # A short list of classes reveals misspelt ones.
@@ -60,7 +56,7 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
     else:
         print_line(f"{size}, without labels. To add labels, use a folder for each class, or a labeller for the run.")
     # A dataset without any label is meant for a labeller. A quantity may have levels that no example of a part has.
-    if with_labels and labelled and not is_quantity:
+    if with_labels and labelled and not manifest.quantity:
         print_names("  without a label:", unlabelled)
         seen = {entry.label for entry in manifest.images}
         print_names("  no example of:", [name for name in manifest.classes if name not in seen])
@@ -87,8 +83,7 @@ def suggest_training(request: Preparation, prepared: PreparedData) -> None:
     for language models.
     """
     manifest, suitable, is_divided = prepared.manifests[0], prepared.suitable, len(prepared.folders) > 1
-    has_labels = any(entry.label is not None for entry in manifest.images)
-    is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and has_labels
+    is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and labels_in(manifest.images)
     if suitable is not None and manifest.image is not None:
         print_line(
             f"These images were reduced to {_described(manifest.image)}, as the default model takes them. To keep "
@@ -121,23 +116,15 @@ def suggest_build(request: Preparation, dataset: Path) -> None:
 
 
 def prepare_command(request: Preparation) -> str:
-    """Return the command line of a preparation, with all options that are set."""
+    """Return the command line of a preparation, with all options that do not have their default."""
     command = ["fedbus", "data", "prepare", str(request.source), "-o", str(request.out)]
-    options = {
-        "artifacts": request.model,
-        "held-out": request.held_out,
-        "like": request.like,
-        "for-new-model": request.for_new_model or None,
-        "seed": request.seed or None,
-        "licence": None if request.licence == Preparation.licence else request.licence,
-        **{_OPTIONS.get(name, name.replace("_", "-")): value for name, value in vars(request.options).items()},
-    }
-    for option, value in options.items():
+    for name, option in options_of(Preparation).items():
+        if name == "out" or (value := getattr(request, name)) == option.default:
+            continue
         if isinstance(value, bool):
-            command.append(f"--{option}" if value else f"--no-{option}")
-        elif value is not None:
-            values = [value] if isinstance(value, str | int | float | Path) else value
-            command += [part for one in values for part in (f"--{option}", str(one))]
+            command.append(option.flag if value else f"--no-{option.flag[2:]}")
+        else:
+            command += [part for one in (value if option.is_repeated else [value]) for part in (option.flag, str(one))]
     return shlex.join(command)
 
 

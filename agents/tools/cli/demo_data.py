@@ -11,11 +11,10 @@ import typer
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import pretrained_artifacts
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.data_messages import (
-    HELD_OUT_SHARE,
     prepare_command,
     print_line,
     print_prepared,
@@ -24,10 +23,12 @@ from fedbus.agents.tools.cli.data_messages import (
 )
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.progress_bar import stages
+from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import HELD_OUT, JOURNAL_NAME, MANIFEST_NAME, USERS, load_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.decoding import image_suffixes
 from fedbus.data.preparing.class_folders import folder_sources
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation
 
 
 def is_prepared(data: Path) -> bool:
@@ -109,11 +110,9 @@ def label_held_out(users: Path, labelling: LabellingSpec) -> float:
     return labelled / total
 
 
-def _classes_of(source: Path) -> list[str] | None:
+def _classes_of(source: Path) -> tuple[str, ...] | None:
     """Return the classes that folders of photos name, or None if there are none."""
-    if not source.is_dir():
-        return None
-    return sorted({image.label for image in folder_sources(source) if image.label is not None}) or None
+    return labels_in(folder_sources(source)) or None if source.is_dir() else None
 
 
 def _print(line: str) -> None:

@@ -9,6 +9,7 @@ import stat
 import tarfile
 import zipfile
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -49,7 +50,11 @@ PHOTOS = {"photos/coat/1.png": b"a", "photos/bag/1.png": b"b", "__MACOSX/photos/
 )
 def test_the_content_is_found_below_outer_folders(tmp_path: Path, files: dict[str, bytes], content: str) -> None:
     shares: list[float] = []
-    unpacked = unpack(packed(tmp_path / "a.zip", files), tmp_path / "out", progress=shares.append)
+
+    def progress(step: str, done: int, total: Any) -> None:
+        shares.append(done / total)
+
+    unpacked = unpack(packed(tmp_path / "a.zip", files), tmp_path / "out", progress=progress)
     assert files_in(tmp_path / "out") == {name.replace("\\", "/") for name in files}
     assert unpacked.content == tmp_path / "out" / content
     assert unpacked.left_out == ()

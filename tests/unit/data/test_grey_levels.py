@@ -78,7 +78,7 @@ def test_later_and_held_out_images_use_the_range_of_the_dataset(
     source, out = write(tmp_path / "in", {f"{at}.png": values for at in range(4)}), tmp_path / "out"
     seen: list[int] = []
 
-    def interrupt(done: int) -> None:
+    def interrupt(step: str, done: int, total: int | None) -> None:
         seen.append(done)
         if len(seen) == 7:
             raise KeyboardInterrupt

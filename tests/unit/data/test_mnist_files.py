@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import IdxError, PreparationError
 from fedbus.data.formats.mnist import read_mnist
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import Preparation
 
 
 def write(folder: Path, start: str, labels: list[int], *, ending: str = "-idx{}-ubyte.gz") -> Path:
@@ -65,4 +65,4 @@ def test_missing_and_wrong_labels_are_errors(tmp_path: Path) -> None:
 def test_options_for_tables_do_not_apply(tmp_path: Path) -> None:
     images = write(tmp_path, "train-", [1, 0])
     with pytest.raises(PreparationError, match="--label does not apply"):
-        prepare_data(Preparation(images, tmp_path / "out", SourceOptions(label="class")))
+        prepare_data(Preparation(images, tmp_path / "out", label="class"))

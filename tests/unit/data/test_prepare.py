@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import contextlib
 import os
 from dataclasses import replace
 from pathlib import Path
@@ -95,7 +94,7 @@ def test_an_interrupted_preparation_is_continued(tmp_path: Path, monkeypatch: py
     folder, out = fill(tmp_path / "in", 7), tmp_path / "out"
     sources = folder_sources(folder)
 
-    def interrupt(done: int) -> None:
+    def interrupt(step: str, done: int, total: int | None) -> None:
         if done == 5:
             raise KeyboardInterrupt
 
@@ -226,7 +225,7 @@ def test_the_same_images_are_prepared_again_for_another_model(tmp_path: Path, mo
         assert len(list(out.iterdir())) == 1 + len(made.manifest.parts)
 
 
-def interrupted(done: int) -> None:
+def interrupted(step: str, done: int, total: int | None) -> None:
     if done == 3:
         raise KeyboardInterrupt
 
@@ -337,7 +336,7 @@ def test_links_to_folders_are_followed_except_links_to_a_parent_folder(tmp_path:
 @pytest.mark.parametrize(("characters", "kept"), [(0, False), (1, True), (500, True), (501, False), (5000, False)])
 def test_only_images_with_too_long_names_are_skipped(tmp_path: Path, characters: int, kept: bool) -> None:
     save(picture(0), tmp_path / "0.png")
-    source = ImageSource("other", None, lambda: contextlib.nullcontext(tmp_path / "0.png"))
+    source = ImageSource("other", None, lambda: tmp_path / "0.png")
     manifest = prepare([replace(source, name="x" * characters), source], tmp_path / "out", TARGET)
     assert len(manifest.images) == 1 + kept
     assert kept or "characters" in manifest.skipped[0].reason
@@ -346,7 +345,7 @@ def test_only_images_with_too_long_names_are_skipped(tmp_path: Path, characters:
 @pytest.mark.parametrize(("characters", "kept"), [(200, True), (201, False)])
 def test_only_images_with_too_long_class_names_are_skipped(tmp_path: Path, characters: int, kept: bool) -> None:
     save(picture(0), tmp_path / "0.png")
-    source = ImageSource("one", "x" * characters, lambda: contextlib.nullcontext(tmp_path / "0.png"))
+    source = ImageSource("one", "x" * characters, lambda: tmp_path / "0.png")
     manifest = prepare([source, replace(source, name="other", label="cat")], tmp_path / "out", TARGET)
     assert len(manifest.images) == 1 + kept
     assert kept or "class name has 201 characters" in manifest.skipped[0].reason

@@ -16,11 +16,11 @@ import pytest
 from scipy.io import savemat
 
 import fedbus
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, SourceMissingError, TableError
 from fedbus.data.formats import arrays as array_files
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import Preparation
 from tests.unit.data.pictures import picture, save
 
 X = np.random.default_rng(0).integers(0, 256, (12, 32, 32, 3), dtype=np.uint8)
@@ -39,7 +39,7 @@ def new(name: str) -> Path:
 
 
 def prepared(source: str, held_out: float | None = None, **options: Any) -> list[Any]:
-    request = Preparation(Path(source), Path("out"), SourceOptions(**options), held_out=held_out)
+    request = Preparation(Path(source), Path("out"), **options, held_out=held_out)
     return [load_dataset(folder) for folder in prepare_data(request).folders]
 
 

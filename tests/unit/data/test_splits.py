@@ -7,10 +7,10 @@ import pytest
 
 import fedbus
 from fedbus.agents.runtime.run_control.data_defaults import users_in, without_held_out
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import Preparation
 from fedbus.data.splits import Splitter, counts_of, folds_of
 from tests.unit.data.pictures import picture, save
 
@@ -174,7 +174,7 @@ def test_a_separate_source_with_the_same_users_is_reported(tmp_path):
     source, options = rows(tmp_path)
     assert "10 of 10 held-out users" in repr(fedbus.prepare(source, tmp_path / "out", held_out=source, **options))
     with pytest.raises(PreparationError, match="--split applies only to a held-out fraction"):
-        prepare_data(Preparation(source, tmp_path / "out", SourceOptions(split="by-user")))
+        prepare_data(Preparation(source, tmp_path / "out", split="by-user"))
 
 
 def test_a_column_of_persons_is_pointed_out(tmp_path):

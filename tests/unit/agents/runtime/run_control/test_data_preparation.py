@@ -10,12 +10,12 @@ import numpy as np
 import pytest
 
 from fedbus.agents.runtime.run_control import data_preparation
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, PreparedData, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.process.files import OutputTakenError
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, QuestionError, TableError
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import Preparation
 from tests.unit.data.pictures import picture, save
 
 ROWS = "".join(f"{at * 1.5},{('cook', 'nurse')[at % 2]},2024-05-{at:02},{'ab'[at % 2]}\n" for at in range(1, 25))
@@ -28,7 +28,7 @@ def prepare(source: str | Path, out: Path, *, options: dict[str, Any] | None = N
         path = out.parent / f"{out.name}.csv"
         path.write_text(source)
         source = path
-    return prepare_data(Preparation(source, out, SourceOptions(**options or {}), **fields))
+    return prepare_data(Preparation(source, out, **options or {}, **fields))
 
 
 def test_a_further_table_is_prepared_like_an_earlier_one(tmp_path: Path) -> None:

@@ -10,15 +10,15 @@ from typing import Any
 import numpy as np
 from PIL import Image
 
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import PREVIEW_SIZE, DataSummary, summarise
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import Preparation
 
 
 def summary_of(source: Path, out: Path, **options: Any) -> DataSummary:
-    prepared = prepare_data(Preparation(source, out, SourceOptions(**options), held_out=0.2, for_new_model=True))
+    prepared = prepare_data(Preparation(source, out, **options, held_out=0.2, for_new_model=True))
     return summarise(source.name, *map(load_dataset, prepared.folders), prepared.notes)
 
 

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import pytest
 from PIL import Image
 
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.images.writing import ImageSource, oblong_format, opener, photo_format
+from fedbus.data.images.writing import ImageSource, image_file, oblong_format, photo_format
+from fedbus.data.preparing.options import Preparation
 
 
 def sources_of(folder: Path, *sizes: tuple[int, int], mode: str = "L") -> list[ImageSource]:
@@ -17,7 +19,7 @@ def sources_of(folder: Path, *sizes: tuple[int, int], mode: str = "L") -> list[I
     paths = [folder / f"{at}.png" for at in range(len(sizes))]
     for path, (height, width) in zip(paths, sizes, strict=True):
         Image.new(mode, (width, height)).save(path)
-    return [ImageSource(path.name, None, opener(path)) for path in paths]
+    return [ImageSource(path.name, None, partial(image_file, path)) for path in paths]
 
 
 @pytest.mark.parametrize(

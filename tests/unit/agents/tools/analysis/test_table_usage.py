@@ -15,7 +15,7 @@ import pytest
 from onnx import TensorProto, helper, numpy_helper
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.data_preparation import Preparation, PreparedData, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
 
 # The program then imports onnxruntime without torch, which takes much less time.
 from fedbus.artifacts.engines.sessions import ort  # noqa: F401
@@ -26,7 +26,7 @@ from fedbus.artifacts.graph_names import INPUTS, LOGITS
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.data.dataset import SCHEMA_NAME, load_dataset
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSchema
 
 CLASSES = ("no", "yes")
@@ -53,8 +53,7 @@ def table(columns: tuple[list[str], ...], separator: str) -> str:
 
 def prepare_table(content: str, folder: Path) -> PreparedData:
     (folder / "people.csv").write_text(content)
-    options = SourceOptions(label="ill", gaps="fill")
-    return prepare_data(Preparation(folder / "people.csv", folder / "data", options, held_out=0.2))
+    return prepare_data(Preparation(folder / "people.csv", folder / "data", label="ill", gaps="fill", held_out=0.2))
 
 
 def predictions(prepared: PreparedData, weights: np.ndarray) -> list[str]:
