@@ -111,7 +111,7 @@ class _Downloading:
     async def _spec(self, task: TaskAssigned) -> TaskSpec:
         key = task.spec.sha256
         if key not in self._specs:
-            self._specs[key] = parse_object(TaskSpec, await self._objects.get(task.spec))
+            self._specs[key] = _parse_object(TaskSpec, await self._objects.get(task.spec))
         return self._specs[key]
 
 
@@ -195,7 +195,7 @@ class EngineTrainer(_Downloading):
 
     async def _open(self, spec: TaskSpec) -> tuple[ArtifactManifest, RememberedFeatures]:
         if self._opened is None or self._opened[0] != spec.artifacts.sha256:
-            manifest = parse_object(ArtifactManifest, await self._objects.get(spec.artifacts))
+            manifest = _parse_object(ArtifactManifest, await self._objects.get(spec.artifacts))
             choice = choose(self._wanted, manifest.offered)
             log.info("engine %s, %s: %s", choice.name, choice.maker.label, choice.reason)
             paths = {role: await self._objects.path(file.ref) for role, file in choice.files(manifest).items()}
@@ -204,7 +204,7 @@ class EngineTrainer(_Downloading):
         return self._opened[1:]
 
 
-def parse_object(schema: type[Model], data: bytes) -> Model:
+def _parse_object(schema: type[Model], data: bytes) -> Model:
     """Parse a JSON object.
 
     Raises:

@@ -202,7 +202,7 @@ class LeaseSigner:
 
     def __init__(self, bus: Bus) -> None:
         self._bus = bus
-        self._secret = secret_of(bus.connection.settings)
+        self._secret = _secret_of(bus.connection.settings)
 
     def sign(self, client: str, token: str, lease: str) -> str:
         """Return the signature of a client's lease; ``lease`` is its name without signature."""
@@ -238,7 +238,7 @@ class LeaseSigner:
         )
 
 
-def secret_of(settings: BusSettings) -> bytes:
+def _secret_of(settings: BusSettings) -> bytes:
     """Derive the secret from the broker login. At a broker without logins, anyone can sign leases."""
     credentials = settings.creds.read_bytes() if settings.creds is not None else b""
     login = settings.password or settings.token

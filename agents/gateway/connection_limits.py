@@ -15,14 +15,16 @@ from typing import Generic, TypeVar
 from websockets import exceptions
 from websockets.frames import DATA_OPCODES, Frame
 
+from fedbus.agents.core.client_protocol.access import TokenBucket
+
 log = logging.getLogger(__name__)
 NO_REQUEST, NOT_READ = "no complete request arrived in time", "the peer does not read the response"
 """Reasons for the log."""
 MAX_UNREAD_BYTES = 1 << 17
 """Bytes of unread messages above which a WebSocket ping closes the connection instead of adding a pong."""
-FRAMES_PER_S, FRAMES_AT_ONCE = 2_000.0, 4_000
-"""Frames per second of one WebSocket, and how many it may send at once. An empty frame has six bytes, but takes time as
-well, so a limit for bytes is not enough."""
+FRAMES_PER_S = 2_000.0
+"""Frames per second of one WebSocket. An empty frame has six bytes, but takes time as well, so a limit for bytes is not
+enough."""
 MAX_FRAGMENTS = 1_024
 """Maximum number of frames of one message before its last one."""
 T = TypeVar("T")
@@ -73,7 +75,7 @@ class FrameLimit:
     """Counts the frames of one WebSocket."""
 
     def __init__(self) -> None:
-        self._left, self._at = float(FRAMES_AT_ONCE), time.monotonic()
+        self._rate = TokenBucket(FRAMES_PER_S)
         self._fragments = 0
 
     def count(self, frame: Frame) -> None:
@@ -82,12 +84,9 @@ class FrameLimit:
         Raises:
             ProtocolError: the error of the websockets library, which closes the connection with code 1002.
         """
-        now = time.monotonic()
-        self._left = min(FRAMES_AT_ONCE, self._left + (now - self._at) * FRAMES_PER_S) - 1
-        self._at = now
         if frame.opcode in DATA_OPCODES:
             self._fragments = 0 if frame.fin else self._fragments + 1
-        if self._left < 0 or self._fragments > MAX_FRAGMENTS:
+        if self._rate.delay(1, time.monotonic()) > 0 or self._fragments > MAX_FRAGMENTS:
             raise exceptions.ProtocolError("too many frames")
 
 

@@ -187,13 +187,13 @@ class CoreDriver:
         """
         await self._wait_until(lambda: self.runs.sequence >= sequence, within_s)
 
-    async def recalled(self, *, within_s: float = LAG_S) -> None:
+    async def recalled(self) -> None:
         """Wait until finished runs have been read, too.
 
         Raises:
-            TimeoutError: that takes longer than ``within_s``.
+            TimeoutError: that takes longer than ``LAG_S``.
         """
-        await self._wait_until(lambda: self.runs.knows_all, within_s)
+        await self._wait_until(lambda: self.runs.knows_all, LAG_S)
 
     async def _wait_until(self, condition: Callable[[], bool], within_s: float) -> None:
         if not condition():
@@ -237,7 +237,7 @@ class CoreDriver:
         return connection.pause_s(len(frame), time.monotonic())
 
     def timed_out(self, connection: ClientSession) -> None:
-        """Close a connection that exceeded ``timeout_s``."""
+        """Close a connection that exceeded ``Presence.timeout_s``."""
         self.core.presence.timed_out(connection, time.monotonic())
         self._start_effects()
 

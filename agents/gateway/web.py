@@ -131,7 +131,7 @@ class HostGuard:
         """
         if not hosts:
             return
-        name = host_name(hosts[0])
+        name = _host_name(hosts[0])
         if len(hosts) > 1 or not (name in self._names or _is_address(name) or not self._is_open()):
             shown = f"{hosts[0][:SHOWN_HOST]!r}{'…' if len(hosts[0]) > SHOWN_HOST else ''}"
             raise HostRefusedError(f"this gateway does not serve the host name {shown}", hint=_how_to_serve(name))
@@ -143,17 +143,17 @@ def _how_to_serve(name: str) -> str:
     return f"its operator can allow it: FEDBUS_GATEWAY_HOSTS={plain} fedbus up; commas separate several names"
 
 
-def host_name(host: str) -> str:
+def _host_name(host: str) -> str:
     """Return the name in a ``Host`` header without its port, in lower case."""
     name, _, port = host.rpartition(":")
     bare = name if name and port.isdecimal() else host
     return bare.removesuffix(":").lower().rstrip(".")
 
 
-def own_names(listens_on: str, more: Iterable[str]) -> set[str]:
+def _own_names(listens_on: str, more: Iterable[str]) -> set[str]:
     """Return the host names of a gateway that listens on this address; ``more`` are those that the operator set."""
     # The operator may have copied a name with its port from the address bar. IPv6 addresses have more than one colon.
-    names = {"localhost", listens_on, *(host_name(name) if name.count(":") == 1 else name for name in more)}
+    names = {"localhost", listens_on, *(_host_name(name) if name.count(":") == 1 else name for name in more)}
     return names if is_loopback(listens_on) else {*names, socket.gethostname(), socket.getfqdn()}
 
 
@@ -217,7 +217,7 @@ class WithHeaders:
         await self._app(scope, receive, with_headers if scope["type"] == "http" else send)
 
 
-def metric_values(driver: CoreDriver, objects: Objects, feed: EventFeed) -> list[MetricValue]:
+def _metric_values(driver: CoreDriver, objects: Objects, feed: EventFeed) -> list[MetricValue]:
     """Return the gateway's own metrics."""
     core, pool, updates = driver.core, driver.core.pool, driver.core.updates
     gauges = {
@@ -248,7 +248,7 @@ def metric_values(driver: CoreDriver, objects: Objects, feed: EventFeed) -> list
     ]
 
 
-def transport_security(settings: GatewaySettings) -> dict[str, str]:
+def _transport_security(settings: GatewaySettings) -> dict[str, str]:
     """Return the HSTS header if the operator requests one and the gateway serves TLS.
 
     Browsers apply it to every port of the host, so it would also break other services there that use plain HTTP. For
@@ -265,7 +265,7 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
     objects = Objects(driver)
     feed = EventFeed(driver, stop)
     run_control = RunControl(driver, data.folder)
-    source = MetricSource(lambda: metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
+    source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
     async def runs(_: Request) -> Response:
@@ -336,7 +336,7 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
         Route("/runs/{run}/scaling", guard("train", endpoint(standardisation))),
         dashboard,
     ]
-    headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | transport_security(settings)
-    names = own_names(settings.host, settings.hosts)
+    headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | _transport_security(settings)
+    names = _own_names(settings.host, settings.hosts)
     served = HostGuard(Starlette(routes=routes), names, POST_PATHS, is_open=lambda: driver.access.table.is_open)
     return WithHeaders(served, headers)

@@ -75,7 +75,7 @@ class ClientSocket:
     async def __call__(self, socket: WebSocket) -> None:
         """Serve one connection until it ends."""
         settings, address = self._driver.settings, address_of(socket.scope)
-        if not origin_allowed(socket, settings.origins):
+        if not _origin_allowed(socket, settings.origins):
             await socket.close(1008)
             return
         evicted = await self._pending.enter(address)
@@ -164,7 +164,7 @@ async def _write(socket: WebSocket, outbox: Outbox, connection: ClientSession) -
             raise WebSocketDisconnect(1006) from error
 
 
-def origin_allowed(socket: WebSocket, allowed: tuple[str, ...]) -> bool:
+def _origin_allowed(socket: WebSocket, allowed: tuple[str, ...]) -> bool:
     """Return whether a web page of this origin may connect: the gateway's own, or one that the operator allowed.
 
     A request without an origin is allowed, because it does not come from a web page.

@@ -20,8 +20,7 @@ from nats.aio.client import Client
 from nats.js.api import StreamInfo
 from nats.js.errors import APIError
 
-from fedbus.bus.broker.error_codes import reason, refusal
-from fedbus.bus.broker.nats_client import NatsClient, TlsMissingError
+from fedbus.bus.broker.nats_client import NatsClient, TlsMissingError, reason, refusal
 from fedbus.bus.broker.permissions import may_be_unknown
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError, ServerTooOldError

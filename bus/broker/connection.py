@@ -18,8 +18,19 @@ from nats.js import JetStreamContext
 from nats.js.api import RawStreamMsg, StreamInfo
 
 from fedbus.bus.broker.connect import UPGRADE, BrokerLocator, Connector, check_server_version, is_same_stream
-from fedbus.bus.broker.error_codes import OUTAGES, WRONG_LAST_SEQUENCE, is_outage, reason, refusal
-from fedbus.bus.broker.nats_client import Attempt, Inboxes, NatsClient, best_effort, cancellable, current_attempt
+from fedbus.bus.broker.nats_client import (
+    OUTAGES,
+    WRONG_LAST_SEQUENCE,
+    Attempt,
+    Inboxes,
+    NatsClient,
+    best_effort,
+    cancellable,
+    current_attempt,
+    is_outage,
+    reason,
+    refusal,
+)
 from fedbus.bus.broker.permissions import is_own_inbox, outdated, should_allow
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError

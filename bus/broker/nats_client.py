@@ -1,4 +1,7 @@
-"""Extend nats-py where it is unsafe or slow, loses a cancellation, or cannot receive a reply of several messages."""
+"""Adapt the library nats-py: correct its client, receive replies of several messages, and classify its errors.
+
+An error is an *outage* if it may end by itself, and a *refusal* if waiting does not help.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ import asyncio
 import contextlib
 import itertools
 import re
+import ssl
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable
@@ -14,6 +18,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 import nats.errors
+import nats.js.errors
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
@@ -21,6 +26,25 @@ T = TypeVar("T")
 BEST_EFFORT_S = 0.4
 """Seconds for a call that should not delay the end of a program."""
 _HEADER = re.compile(rb"(?m)^([!-9;-~]+)[ \t]*:[ \t]*([^\r\n]*)")
+WRONG_LAST_SEQUENCE = 10071
+"""JetStream's error code for a conditional message whose subject has another last sequence than expected."""
+NO_JETSTREAM = frozenset({10039, 10076})
+"""JetStream's error codes for an account or a server without JetStream."""
+STILL_DELETED = frozenset({10012, 10149})
+"""JetStream's error codes for a new consumer while another one of the same name is being deleted."""
+_UNDECIDED = frozenset({10005, 10006, 10007, 10008, 10041, 10118, 10119, 10158, 10164})
+"""JetStream's error codes for a request that the cluster cannot decide yet. It has no leader or too few nodes, or
+another message with the same subject (10164) or id (10158) is in progress and may still fail."""
+OUTAGES = (
+    nats.errors.TimeoutError,
+    nats.errors.NoRespondersError,
+    nats.errors.OutboundBufferLimitError,
+    nats.errors.ConnectionReconnectingError,
+    nats.errors.StaleConnectionError,
+    nats.js.errors.NoStreamResponseError,
+    nats.js.errors.ServiceUnavailableError,
+)
+"""Errors of requests while the broker restarts or is busy. Repeating the request can solve them."""
 
 
 @dataclass(eq=False)
@@ -200,3 +224,33 @@ class Inboxes:
     async def _receive(self, message: Msg) -> None:
         if (inbox := self._inboxes.get(message.subject.rsplit(".", 2)[1])) is not None:
             inbox.add(message)
+
+
+def is_outage(error: Exception) -> bool:
+    """Return whether the error only means that the broker cannot reply now."""
+    return isinstance(error, OUTAGES) or (isinstance(error, nats.js.errors.APIError) and error.err_code in _UNDECIDED)
+
+
+def refusal(error: Exception | None) -> str:
+    """Return what to do about an error that waiting does not solve, or an empty string."""
+    if isinstance(error, TlsMissingError):
+        return "give the server a certificate (tls { cert_file, key_file }), or begin NATS_URL with nats://"
+    text = str(error).lower()
+    if "authorization" in text or "authentication" in text:
+        return (
+            "go to the folder where its fedbus was started, or set NATS_USER and NATS_PASSWORD: `fedbus env` prints "
+            "them there, and `fedbus nats-config` wrote them to DIR/ROLE.env (set -a; . DIR/cli.env). NATS_TOKEN and "
+            "NATS_CREDS work as well"
+        )
+    if isinstance(error, ssl.SSLCertVerificationError) or "tls" in text:
+        return (
+            "set NATS_CA to the authority that signed the broker's certificate, and NATS_CERT and NATS_KEY if required"
+        )
+    return ""
+
+
+def reason(error: Exception | None) -> str:
+    """Return a short description of an error, for log lines and messages. ``None`` stands for a missing reply."""
+    if isinstance(error, nats.js.errors.APIError):
+        return error.description or "no reply from JetStream"
+    return str(error).removeprefix("nats: ") or type(error).__name__ if error is not None else "no reply"

@@ -10,7 +10,7 @@ from functools import partial
 from nats.js.errors import ServiceUnavailableError
 
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
-from fedbus.bus.broker.error_codes import NO_JETSTREAM, reason
+from fedbus.bus.broker.nats_client import NO_JETSTREAM, reason
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError

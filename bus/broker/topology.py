@@ -15,7 +15,7 @@ from nats.js import JetStreamContext
 from nats.js.api import DiscardPolicy, StorageType, StoreCompression, StreamConfig
 from nats.js.errors import APIError, NotFoundError
 
-from fedbus.bus.broker.error_codes import is_outage
+from fedbus.bus.broker.nats_client import is_outage
 from fedbus.bus.errors import NoStreamsError, StreamRefusedError, StreamTakenError
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
 from fedbus.bus.schemas.subjects import ALL_DELETIONS, ALL_TOKENS, DEAD_LETTERS, EVENT_STREAM, EVENTS

@@ -13,7 +13,7 @@ from nats.js.errors import APIError
 
 from fedbus.bus.broker.connection import BrokerConnection, if_last
 from fedbus.bus.broker.direct_get import is_broker_reply, is_broker_reply_at, read_stored
-from fedbus.bus.broker.error_codes import WRONG_LAST_SEQUENCE
+from fedbus.bus.broker.nats_client import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Message, Pipeline, PublishAck
 from fedbus.bus.errors import ConflictingEventError, MalformedEventError
 from fedbus.bus.interface import Published, conflict

@@ -20,8 +20,7 @@ from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import stream_state
-from fedbus.bus.broker.error_codes import STILL_DELETED
-from fedbus.bus.broker.nats_client import cancellable
+from fedbus.bus.broker.nats_client import STILL_DELETED, cancellable
 from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.process.crash_points import crash_point
@@ -100,7 +99,7 @@ class Backlog:
     redelivered: int
 
 
-def backlog_in(info: ConsumerInfo) -> Backlog:
+def _backlog_in(info: ConsumerInfo) -> Backlog:
     """Return the backlog from the broker's description of a consumer."""
     return Backlog(info.num_pending or 0, info.num_ack_pending or 0, info.num_redelivered or 0)
 
@@ -228,7 +227,7 @@ class PullConsumer:
         Raises:
             nats.errors.Error: the broker does not reply, or the consumer does not exist.
         """
-        return backlog_in(await self.connection.js.consumer_info(self.stream, self.name))
+        return _backlog_in(await self.connection.js.consumer_info(self.stream, self.name))
 
     @contextlib.asynccontextmanager
     async def open(self) -> AsyncIterator[PullConsumer]:
@@ -284,7 +283,7 @@ async def measure_all(connection: BrokerConnection, *, within_s: float) -> Measu
     dead_letters = asyncio.create_task(_dead_letters(connection))
     await _wait_or_cancel({consumers, dead_letters}, within_s)
     durable = [info for info in _result(consumers) or () if info.config.durable_name]
-    return Measured({info.name: backlog_in(info) for info in durable}, _result(dead_letters))
+    return Measured({info.name: _backlog_in(info) for info in durable}, _result(dead_letters))
 
 
 async def _wait_or_cancel(running: Collection[asyncio.Task[Any]], within_s: float) -> None:

@@ -216,7 +216,7 @@ class CloseUpload:
 
 
 Step = PublishProgress | AwaitSequence | OpenUpload | WriteChunk | CommitUpdate | PublishRejection
-"""An effect that a client's frame causes, and whose result the core needs to continue with that frame."""
+"""An effect in the processing of a client's frame. The core continues with that frame when it gets the result."""
 Result = int | Exception | None
 """The result of a ``Step``: the error if it failed. Otherwise the size of its file in bytes, or None without one."""
 Effect = (

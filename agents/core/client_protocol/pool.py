@@ -361,7 +361,7 @@ class TaskPool:
             self._effects.add(ReturnTask(delivery, 0.0))
 
     def _grant(self, delivery: TaskDelivery, task: TaskAssigned, choice: ScheduledTask, now: float) -> None:
-        client, connection = choice.client, choice.connection
+        client, connection = choice.connection.client, choice.connection
         record = LeaseRecord(
             task=task,
             client=client,

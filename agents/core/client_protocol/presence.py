@@ -101,7 +101,7 @@ class Presence:
     def refuse_unable(self, now: float) -> None:
         """Disconnect the clients that do not know the methods of runs, and give their tasks to others."""
         for name, connection in self._clients:
-            if connection.hello is not None and (reason := why_unable(connection.hello)) is not None:
+            if connection.hello is not None and (reason := _why_unable(connection.hello)) is not None:
                 self.refuse(connection, self._outdated(name, reason), now)
                 self._pool.take_back(name)
 
@@ -127,7 +127,7 @@ class Presence:
             raise ProtocolError("twice", "send hello only once")
         if hello.protocol != PROTOCOL_VERSION:
             raise ProtocolError("version", f"this gateway supports protocol version {PROTOCOL_VERSION}")
-        if (reason := why_outdated(hello) or (why_unable(hello) if has_methods else None)) is not None:
+        if (reason := why_outdated(hello) or (_why_unable(hello) if has_methods else None)) is not None:
             raise self._outdated(hello.client, reason)
         connection.busy = True
         self._effects.add(CheckToken(connection, hello))
@@ -228,7 +228,7 @@ def why_outdated(hello: Hello) -> str | None:
     return None
 
 
-def why_unable(hello: Hello) -> str | None:
+def _why_unable(hello: Hello) -> str | None:
     """Return what the user of a client has to do that is too old for ``runs.needs_new_clients``; None for all others.
 
     Pages of earlier versions ignore the settings of methods such as FedProx, and would train without them. Native

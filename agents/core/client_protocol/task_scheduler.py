@@ -148,9 +148,8 @@ class Speeds:
 
 @dataclass(frozen=True)
 class ScheduledTask:
-    """The client that gets a task, and the older lease that it replaces, if any."""
+    """The connection of the client that gets a task, and the older lease that it replaces, if any."""
 
-    client: str
     connection: ClientSession
     instead_of: Lease | None
 
@@ -363,45 +362,33 @@ class TaskScheduler:
             queue: the result of ``ranked_queue`` for this fetch.
         """
         holders = self._leases.holders(key)
-        if holders or self._declined.client_count(key):
-            return self._choose_for(key, holders)
-        client = queue.next(self._rank)
-        connection = self._clients.get(client) if client is not None else None
-        if client is None or connection is None:
+        has_history = holders or self._declined.client_count(key)
+        client = self._choose_for(key, holders) if has_history else queue.next(self._rank)
+        if client is None or (connection := self._clients.get(client)) is None:
             return None
-        self._dequeue(client)
-        return ScheduledTask(client, connection, None)
-
-    def _choose_for(self, key: TaskKey, holders: Sequence[Lease]) -> ScheduledTask | None:
-        best: tuple[tuple[bool, bool, bool, int, int, int], str, ClientSession] | None = None
-        required = self.required(key)
-        for client, eligibility in dict.fromkeys(self.waiting()):
-            connection = self._clients.get(client)
-            if connection is None or eligibility < required or not self.may_join(key, client, required):
-                continue
-            rank = (
-                self._declined.by(key, client),
-                not self._is_proven(client),
-                any(lease.record.token == connection.token for lease in holders),
-                self._reputation.faults(client, connection.token),
-                len(self._leases.of_client(client)),
-                self._speeds.halvings(connection.speed),
-            )
-            if best is None or rank < best[0]:
-                best = rank, client, connection
-            if not any(rank):
-                break
-        if best is None:
-            return None
-        _, client, connection = best
-        self._dequeue(client)
-        return ScheduledTask(client, connection, self._replaceable(holders) if len(holders) == MOST_HOLDERS else None)
-
-    def _dequeue(self, client: str) -> None:
         places = self._places[client]
         del self._queue[places.popleft()]
         if not places:
             del self._places[client], self._since[client]
+        return ScheduledTask(connection, self._replaceable(holders) if len(holders) == MOST_HOLDERS else None)
+
+    def _choose_for(self, key: TaskKey, holders: Sequence[Lease]) -> str | None:
+        """Return the best client for a task that other clients have, or that some have declined."""
+        best: tuple[tuple[int, ...], str] | None = None
+        required = self.required(key)
+        for client, eligibility in dict.fromkeys(self.waiting()):
+            if eligibility < required or not self.may_join(key, client, required):
+                continue
+            connection, usual = self._clients.get(client), self._rank(client)
+            if connection is None or usual is None:
+                continue
+            shares_token = any(lease.record.token == connection.token for lease in holders)
+            rank = (self._declined.by(key, client), usual[0], shares_token, *usual[1:])
+            if best is None or rank < best[0]:
+                best = rank, client
+            if not any(rank):
+                break
+        return None if best is None else best[1]
 
     def able(self, key: TaskKey, timeout_s: float, now: float) -> set[str]:
         """Return the clients that can probably do the task: they work on tasks in time, or wait and may get one.

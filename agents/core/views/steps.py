@@ -77,7 +77,7 @@ class TimedStep(NamedTuple):
     ended_s: float
 
 
-def round_steps(view: RoundView) -> Iterator[TimedStep]:
+def _round_steps(view: RoundView) -> Iterator[TimedStep]:
     """Yield the finished steps of the round itself, without those of its tasks."""
     times = (view.planned_at, view.ended_at, view.published_at, view.evaluated_at)
     planned, closed, published, evaluated = (seconds_between(view.started_at, at) for at in times)
@@ -182,7 +182,7 @@ def profile_of(events: Sequence[Stored], view: RunView, number: int) -> Profile:
     """Return the profile of a round from the run's events and its view."""
     round_ = view.rounds[number]
     counted = [task for task in round_.tasks.values() if task.counts]
-    steps = [*round_steps(round_), *(step for task in counted for step in task_steps(round_, task))]
+    steps = [*_round_steps(round_), *(step for task in counted for step in task_steps(round_, task))]
     by_name = defaultdict[StepName, list[TimedStep]](list)
     for step in steps:
         by_name[step.name].append(step)
@@ -271,7 +271,7 @@ def spans_of(view: RoundView) -> Iterator[Span]:
         first, last = (began + timedelta(seconds=at) for at in (began_s, ended_s))
         return Span(name, trace, id, parent, first, last, common | {f"fedbus.{key}": more[key] for key in more}, why)
 
-    own = list(round_steps(view))
+    own = list(_round_steps(view))
     tasks = [(task, steps) for task in view.tasks.values() if (steps := list(task_steps(view, task)))]
     round_s = seconds_between(began, view.ended_at) or 0.0
     root = span_id(subject(RoundStarted))

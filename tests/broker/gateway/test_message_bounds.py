@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from websockets.asyncio.client import connect
 
+from fedbus.agents.core.client_protocol.access import BURST_S
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
     MAX_CHUNK_BYTES,
@@ -22,7 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
     Ping,
     encode_chunk,
 )
-from fedbus.agents.gateway.connection_limits import FRAMES_AT_ONCE, MAX_FRAGMENTS, MAX_UNREAD_BYTES
+from fedbus.agents.gateway.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS, MAX_UNREAD_BYTES
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 from tests.broker.gateway.bare_sockets import cut, silent, upgraded, welcome
@@ -140,7 +141,7 @@ async def test_malformed_messages_do_not_extend_the_handshake(
 
 @pytest.mark.parametrize("opcode", [0, 1, 2, 9, 10])
 async def test_too_many_empty_frames_close_only_their_own_connection(gateway: Gateway, opcode: int) -> None:
-    flood = frame(opcode, fin=opcode != 0) * (2 * FRAMES_AT_ONCE)
+    flood = frame(opcode, fin=opcode != 0) * int(2 * BURST_S * FRAMES_PER_S)
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(contextlib.suppress(ConnectionError))
         reader, writer = await stack.enter_async_context(upgraded(gateway))
