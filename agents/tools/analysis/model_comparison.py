@@ -175,7 +175,7 @@ def write_comparison(result: Comparison, out: Path) -> None:
     (out / "comparison.svg").write_text(svg, encoding="utf-8")
 
 
-class _ModelResult(Frozen):
+class ModelResult(Frozen):
     """Metrics of one model."""
 
     name: str
@@ -188,8 +188,8 @@ class Comparison(Frozen):
 
     classes: tuple[str, ...]
     images: int
-    a: _ModelResult
-    b: _ModelResult
+    a: ModelResult
+    b: ModelResult
     both_right: int
     only_a_right: int
     only_b_right: int
@@ -209,7 +209,7 @@ def compare(
     a, b = first == labels, second == labels
     scores = [task_type.scores(output, labels) for output in outputs]
     results = [
-        _ModelResult(name=name, score=score.score, by_class=score.by_class)
+        ModelResult(name=name, score=score.score, by_class=score.by_class)
         for name, score in zip(names, scores, strict=True)
     ]
     return Comparison(

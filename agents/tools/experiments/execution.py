@@ -9,6 +9,7 @@ import contextlib
 import multiprocessing
 import os
 import re
+import resource
 import signal
 import sys
 import threading
@@ -38,7 +39,7 @@ from fedbus.bus.schemas.envelope import Stored
 
 STOP_CHECK_S = 0.2
 """Seconds between checks whether to stop, so that Ctrl-C seems immediate."""
-MARGIN = 1.25
+MEMORY_MARGIN = 1.25
 """Factor for the measured memory of a run, because its log grows with each round."""
 _AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
 _FILE_CACHE = re.compile(r"^(?:in)?active_file (\d+)$", re.MULTILINE)
@@ -262,11 +263,7 @@ class _RunEnded:
 
 
 def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers: int) -> None:
-    """Simulate a run, write its summary to ``path``, and send each step through the connection.
-
-    Args:
-        workers: the largest number of processes that train.
-    """
+    """Simulate a run, write its summary to ``path``, and send each step through the connection."""
     use_one_thread()
     name = run_name(run)
 
@@ -292,10 +289,6 @@ def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers
 
 def _memory(workers: int) -> int:
     """Return the largest use of memory so far. Each worker process is counted like this one."""
-    if sys.platform == "win32":
-        return 0
-    import resource
-
     used = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
     return used * (1 + workers if workers > 1 else 1)
 
@@ -325,11 +318,11 @@ def runs_that_fit(available: int | None, largest: int) -> int | None:
         available: bytes before the first run started.
         largest: the most that a run has used so far, in bytes.
     """
-    return None if available is None or not largest else max(1, int(available / (largest * MARGIN)))
+    return None if available is None or not largest else max(1, int(available / (largest * MEMORY_MARGIN)))
 
 
 @dataclass
-class _RunProgress:
+class RunProgress:
     """How far a run is. ``score`` is the accuracy or R² of its latest model."""
 
     run: PlannedRun
@@ -349,7 +342,7 @@ class ExperimentProgress:
     """
 
     runs: Sequence[PlannedRun]
-    running: dict[str, _RunProgress] = field(default_factory=dict)
+    running: dict[str, RunProgress] = field(default_factory=dict)
     reused: int = 0
     scores: dict[str, RunScores] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
@@ -381,9 +374,9 @@ class ExperimentProgress:
         digest = step.run.digest
         match step:
             case RunBegan():
-                self.running[digest] = _RunProgress(step.run)
+                self.running[digest] = RunProgress(step.run)
             case RunAdvanced():
-                self.running[digest] = _RunProgress(step.run, step.round, step.score)
+                self.running[digest] = RunProgress(step.run, step.round, step.score)
             case RunDone():
                 work = _work_of(step.run)
                 self._left -= work

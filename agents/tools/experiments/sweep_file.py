@@ -43,7 +43,7 @@ class Choice(NamedTuple):
     value: Any
 
 
-class _Dimension(NamedTuple):
+class Dimension(NamedTuple):
     """Settings that a sweep varies, such as ``training.proximal`` with three values."""
 
     name: str
@@ -65,7 +65,7 @@ class _Dimension(NamedTuple):
         return None if value is None else self.kind(value)
 
 
-def dimensions_of(grid: Settings) -> list[_Dimension]:
+def dimensions_of(grid: Settings) -> list[Dimension]:
     """Return the dimensions of the table ``[grid]``.
 
     The name of a setting is dotted, or given by tables in the grid. A list of tables that all have a ``name`` is a
@@ -77,7 +77,7 @@ def dimensions_of(grid: Settings) -> list[_Dimension]:
     return [_dimension(name, values) for name, values in flat(grid)]
 
 
-def named_choices(name: str, entries: Sequence[Settings]) -> _Dimension:
+def named_choices(name: str, entries: Sequence[Settings]) -> Dimension:
     """Return a dimension whose values have a ``name`` and several settings.
 
     Raises:
@@ -92,10 +92,10 @@ def named_choices(name: str, entries: Sequence[Settings]) -> _Dimension:
         if not isinstance(label, str) or not label.strip():
             raise RunFileError(f"entry {number} of {name} has no name", hint='write name = "…" in it')
         choices.append(Choice(label, config_names(nested(settings)), label))
-    return _Dimension(name, _distinct(name, choices))
+    return Dimension(name, _distinct(name, choices))
 
 
-def combinations(dimensions: Sequence[_Dimension]) -> Iterator[tuple[Choice, ...]]:
+def combinations(dimensions: Sequence[Dimension]) -> Iterator[tuple[Choice, ...]]:
     """Return all combinations of the dimensions' values. The last dimension changes fastest."""
     return itertools.product(*(dimension.choices for dimension in dimensions))
 
@@ -125,13 +125,13 @@ def in_words(dimension: str, label: str) -> str:
     return f"{dimension.rpartition('.')[2]} {label}" if _VALUE.fullmatch(label) else label
 
 
-def _dimension(name: str, values: Any) -> _Dimension:
+def _dimension(name: str, values: Any) -> Dimension:
     if not isinstance(values, list | tuple) or not values:
         raise RunFileError(f"{name} in the grid is not a list of values", hint=f"write {name} = [VALUE, VALUE]")
     if all(isinstance(value, Mapping) and "name" in value for value in values):
         return named_choices(name, values)
     choices = [Choice(label_of(value), config_names(nested({name: value})), value) for value in values]
-    return _Dimension(name, _distinct(name, choices))
+    return Dimension(name, _distinct(name, choices))
 
 
 def _distinct(name: str, choices: Sequence[Choice]) -> tuple[Choice, ...]:
@@ -142,7 +142,7 @@ def _distinct(name: str, choices: Sequence[Choice]) -> tuple[Choice, ...]:
     return tuple(choices)
 
 
-class _NamedSettings(NamedTuple):
+class NamedSettings(NamedTuple):
     """The name, the labels and the settings of a sweep's entry. ``SweepEntry`` explains them."""
 
     name: str
@@ -175,7 +175,7 @@ class Sweep:
             table has a column for each measure.
     """
 
-    dimensions: tuple[_Dimension, ...]
+    dimensions: tuple[Dimension, ...]
     entries: tuple[SweepEntry, ...]
     rows: tuple[str, ...]
     columns: tuple[str, ...] = ()
@@ -226,7 +226,7 @@ def sweep_of(content: Settings, folder: Path, *, short: bool = False, models: Da
     )
 
 
-def settings_in(content: Settings) -> list[_NamedSettings]:
+def settings_in(content: Settings) -> list[NamedSettings]:
     """Return the settings of each entry of a sweep file, before a check of their values.
 
     Raises:
@@ -235,7 +235,7 @@ def settings_in(content: Settings) -> list[_NamedSettings]:
     return _planned({**content, "seeds": 1}, short=False)[1]
 
 
-def _planned(content: Settings, *, short: bool) -> tuple[list[_Dimension], list[_NamedSettings], tuple[int, ...]]:
+def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[NamedSettings], tuple[int, ...]]:
     """Return the dimensions of a sweep, the settings of its entries, and its seeds."""
     changes = _table(content, "short") if short else {}
     if short and not changes:
@@ -278,7 +278,7 @@ def _planned(content: Settings, *, short: bool) -> tuple[list[_Dimension], list[
         name = ", ".join(
             in_words(dimension.name, choice.label) for dimension, choice in zip(dimensions, chosen, strict=True)
         )
-        entries.append(_NamedSettings(name, labels, merged(merged(base, varied), last)))
+        entries.append(NamedSettings(name, labels, merged(merged(base, varied), last)))
     return dimensions, entries, seeds
 
 

@@ -99,17 +99,17 @@ def find_chromium() -> Path:
             "--clients native:2",
         )
     for program in installed:
-        if not _start_problem(program):
+        if not _problem_of(program):
             return program
     raise _unusable(installed[0])
 
 
-def _start_problem(program: Path) -> str:
+def _problem_of(program: Path) -> str:
     return start_problem(program, (*FLAGS, *network_flags("http://localhost"), *_sandbox_flags()))
 
 
 def _unusable(program: Path) -> ChromiumUnusableError:
-    problem = _start_problem(program)
+    problem = _problem_of(program)
     if problem == NO_SANDBOX:
         fix = "on Debian, apt-get install -y chromium-sandbox"
     else:

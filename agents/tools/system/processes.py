@@ -73,7 +73,7 @@ class Supervisor:
     have failed.
     """
 
-    def __init__(self, group: asyncio.TaskGroup, children: _Launcher) -> None:
+    def __init__(self, group: asyncio.TaskGroup, children: Launcher) -> None:
         self._group = group
         self.children = children
         self._watches: dict[str, asyncio.Task[None]] = {}
@@ -133,7 +133,7 @@ class Supervisor:
                     command,
                     ProcessFailedError(
                         f"{command.name} exited {quick_exits} times in a row, the last time with code {code}: "
-                        f"{_last_line(command.log_path)}",
+                        f"{_end_of_log(command.log_path)}",
                         hint=f"its complete output is in {command.log_path}",
                     ),
                 )
@@ -172,7 +172,7 @@ class Supervisor:
 
 
 @contextlib.asynccontextmanager
-async def supervisor(launcher: _Launcher | None = None) -> AsyncIterator[Supervisor]:
+async def supervisor(launcher: Launcher | None = None) -> AsyncIterator[Supervisor]:
     """Yield a supervisor, and stop its processes at the end of the block.
 
     Raises:
@@ -180,7 +180,7 @@ async def supervisor(launcher: _Launcher | None = None) -> AsyncIterator[Supervi
     """
     try:
         async with asyncio.TaskGroup() as group:
-            running = Supervisor(group, launcher or _Launcher(None))
+            running = Supervisor(group, launcher or Launcher(None))
             async with background(running.rotate_logs(SystemSettings().log_bytes)):
                 try:
                     yield running
@@ -226,7 +226,7 @@ def last_line(output: str) -> str:
     return shorten(lines[-1], REASON_LENGTH, placeholder=" …") if lines else NO_OUTPUT
 
 
-def _last_line(path: Path) -> str:
+def _end_of_log(path: Path) -> str:
     try:
         return last_line(path.read_text(errors="replace"))
     except OSError:
@@ -312,7 +312,7 @@ class _ForkServer:
                 answer.set_exception(ConnectionResetError())
 
 
-class _Launcher:
+class Launcher:
     """Starts child processes. On Linux, the kernel kills them when this process ends."""
 
     def __init__(self, fork_server: _ForkServer | None) -> None:
@@ -342,10 +342,10 @@ class _Launcher:
 
 
 @contextlib.asynccontextmanager
-async def launcher() -> AsyncIterator[_Launcher]:
+async def launcher() -> AsyncIterator[Launcher]:
     """Yield a launcher, on Linux with a fork server that starts importing the agents at once."""
     if sys.platform != "linux":
-        yield _Launcher(None)
+        yield Launcher(None)
         return
     process = await asyncio.create_subprocess_exec(
         *OWN,
@@ -358,7 +358,7 @@ async def launcher() -> AsyncIterator[_Launcher]:
     fork_server = _ForkServer(process)
     try:
         async with background(fork_server.listen()):
-            yield _Launcher(fork_server)
+            yield Launcher(fork_server)
     finally:
         if process.returncode is None:
             process.kill()
