@@ -13,11 +13,11 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, RoundChoice, end_of, find_run
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run
 from fedbus.agents.runtime.run_control.run_setup import AnySources
+from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import option_of, with_settings
 from fedbus.agents.tools.cli.run_list import examples_per_user
@@ -66,11 +66,9 @@ def run_start(
             f"--from needs the name of a run; to continue a recording, use fedbus simulate --from {from_run}"
         )
     if from_run:
-        use_running_fedbus()
         asyncio.run(_start_from(options, run, from_run, choice, start_round))
         return
     file = run_of_command(options, config_file)
-    use_running_fedbus()
     asyncio.run(_run_start(run, file.config, file.sources, start_round))
 
 
@@ -85,14 +83,14 @@ def _print_started(started: RunStarted, start_round: bool) -> None:
 
 
 async def _run_start(run: str, config: RunConfig, sources: AnySources, start_round: bool) -> None:
-    async with Bus.connect(name="cli", wait_s=CONNECT_S) as bus:
+    async with connected("cli", writes=True) as bus:
         await _begin(bus, run, config, sources, start_round)
 
 
 async def _start_from(
     options: Mapping[str, Any], run: str, from_run: str, choice: RoundChoice, start_round: bool
 ) -> None:
-    async with Bus.connect(name="cli", wait_s=CONNECT_S) as bus:
+    async with connected("cli", writes=True) as bus:
         new = await successor_of_options(bus, await find_run(bus, from_run), choice, options)
         await _begin(bus, run, new.file.config, new.file.sources, start_round, successor=new)
 
@@ -133,7 +131,6 @@ def round_start(
     You can request the next round in advance to give it a different quorum, deadline or fraction. The command publishes
     round.started, which any NATS client with an operator login can do too.
     """
-    use_running_fedbus()
     asyncio.run(
         _round_start(RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction))
     )
@@ -141,7 +138,7 @@ def round_start(
 
 async def _round_start(request: RoundStarted) -> None:
     run, number = request.run, request.round
-    async with Bus.connect(name="cli", wait_s=CONNECT_S) as bus:
+    async with connected("cli", writes=True) as bus:
         created = await begin_round(bus, request)
         console.print(f"round {number} of {run} {'started' if created else 'was started before'}")
         if created:

@@ -92,3 +92,8 @@ def test_an_impossible_number_of_workers_is_refused() -> None:
 def test_config_and_settings_exclude_each_other() -> None:
     with pytest.raises(TypeError, match="not both"):
         fedbus.sweep("paper.toml", rounds=1)
+
+
+def test_an_unknown_metric_is_refused_before_the_start() -> None:
+    with pytest.raises(fedbus.FedbusError, match="not 'speed'"):
+        fedbus.compare("fedavg", "median", metric="speed", **small())
