@@ -58,11 +58,11 @@ class RunBegan:
 
 @dataclass(frozen=True)
 class RunAdvanced:
-    """A round of a run has a model with this accuracy or R². Round 0 is the base model."""
+    """The latest model of a run, with its accuracy or R². Round 0 is the base model, which has no score at first."""
 
     run: PlannedRun
-    round: int
-    score: float
+    round: int = 0
+    score: float | None = None
 
 
 @dataclass(frozen=True)
@@ -209,21 +209,23 @@ class _Processes:
             try:
                 message = connection.recv()
             except EOFError:
-                message = _RunEnded(_reason(running.process))
-            if isinstance(message, _RoundScored):
-                self._largest = max(self._largest, message.memory)
-                yield RunAdvanced(running.run, message.round, message.score)
+                message = _reason(running.process)
+            if not isinstance(message, str):
+                number, score, memory = message
+                self._largest = max(self._largest, memory)
+                yield RunAdvanced(running.run, number, score)
             else:
                 del self._running[connection]
                 connection.close()
                 end_child(running.process)
                 yield self._done(running, message)
 
-    def _done(self, running: _Running, ended: _RunEnded) -> RunDone:
-        if not ended.problem:
+    def _done(self, running: _Running, problem: str) -> RunDone:
+        scores = None
+        if not problem:
             self._recordings.add(running.run)
-        scores = None if ended.problem else self._recordings.scores(running.run)
-        problem = ended.problem or ("" if scores else "its recording cannot be read")
+            if (scores := self._recordings.scores(running.run)) is None:
+                problem = "its recording cannot be read"
         return RunDone(running.run, scores, problem, time.monotonic() - running.began)
 
 
@@ -246,30 +248,18 @@ def _reason(process: BaseProcess) -> str:
     return f"its process ended with exit code {process.exitcode}"
 
 
-@dataclass(frozen=True)
-class _RoundScored:
-    """A round has a model with this accuracy or R². ``memory`` is the largest use of memory so far, in bytes."""
-
-    round: int
-    score: float
-    memory: int
-
-
-@dataclass(frozen=True)
-class _RunEnded:
-    """The run has ended, and its recording is written, unless ``problem`` says why not."""
-
-    problem: str = ""
-
-
 def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers: int) -> None:
-    """Simulate a run, write its summary to ``path``, and send each step through the connection."""
+    """Simulate a run, write its summary to ``path``, and send each step through the connection.
+
+    For each model, this sends the round, the score, and the largest use of memory in bytes. The last message is a text:
+    the reason why the run failed, or an empty one if its recording is written.
+    """
     use_one_thread()
     name = run_name(run)
 
     def watch(stored: Stored) -> None:
         if isinstance(data := stored.event.data, ModelEvaluated):
-            connection.send(_RoundScored(data.round, data.updated.value, _memory(workers)))
+            connection.send((data.round, data.updated.value, _memory(workers)))
 
     options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch)
     try:
@@ -284,7 +274,7 @@ def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers
         problem = with_setting_names(f"{error.message} ({error.hint})" if error.hint else error.message)
     except Exception:
         problem = traceback.format_exc()
-    connection.send(_RunEnded(problem))
+    connection.send(problem)
 
 
 def _memory(workers: int) -> int:
@@ -322,15 +312,6 @@ def runs_that_fit(available: int | None, largest: int) -> int | None:
 
 
 @dataclass
-class RunProgress:
-    """How far a run is. ``score`` is the accuracy or R² of its latest model."""
-
-    run: PlannedRun
-    round: int = 0
-    score: float | None = None
-
-
-@dataclass
 class ExperimentProgress:
     """How far all runs are.
 
@@ -342,7 +323,7 @@ class ExperimentProgress:
     """
 
     runs: Sequence[PlannedRun]
-    running: dict[str, RunProgress] = field(default_factory=dict)
+    running: dict[str, RunAdvanced] = field(default_factory=dict)
     reused: int = 0
     scores: dict[str, RunScores] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
@@ -374,9 +355,9 @@ class ExperimentProgress:
         digest = step.run.digest
         match step:
             case RunBegan():
-                self.running[digest] = RunProgress(step.run)
+                self.running[digest] = RunAdvanced(step.run)
             case RunAdvanced():
-                self.running[digest] = RunProgress(step.run, step.round, step.score)
+                self.running[digest] = step
             case RunDone():
                 work = _work_of(step.run)
                 self._left -= work
