@@ -9,9 +9,8 @@ from typing import TypeVar
 
 import numpy as np
 
-from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
-from fedbus.agents.core.rounds.asynchronous import RoundRouter
-from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, PublishEvent, RunState
+from fedbus.agents.core.rounds.aggregation import MakeModel, RunAggregation
+from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, RunState, task_spec
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
@@ -118,10 +117,12 @@ class Dispatcher(Reader):
             self.state.fold(stored)
         match self.state.decide():
             case PlanRound() as plan:
-                self.publish([plan.planned(ANY_REF, self.world.stream.now)])
+                spec = task_spec(self.world.started, plan).model_dump_json().encode()
+                self.world.objects[ref_of(spec).sha256] = spec
+                self.publish([plan.planned(ref_of(spec), self.world.stream.now)])
             case AssignTasks(tasks):
                 self.publish(tasks[:most])
-            case PublishEvent(data):
+            case Payload() as data:
                 self.publish([data])
             case _:
                 pass
@@ -132,15 +133,12 @@ class Aggregator(Reader):
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
-        self.router = RoundRouter(world.started.config)
-        self.rounds: dict[int, RoundAggregation] = {}
+        self.run = RunAggregation(world.started)
+        self.rounds = self.run.rounds
 
     def fold(self, events: Iterable[Stored]) -> None:
         for stored in events:
-            for number, event in self.router.deliveries(stored):
-                if number not in self.rounds:
-                    self.rounds[number] = RoundAggregation(self.world.started, number)
-                self.rounds[number].fold(event)
+            self.run.fold(stored)
 
     def act(self, lag: int = 0, *, after_s: float = 0.0) -> None:
         """Read events, and publish what they require. The decisions are made ``after_s`` after the last event."""

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.encodings import encode_update, update_norm
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
-from fedbus.agents.core.rounds.aggregation import RoundAggregation
+from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelPublished,
@@ -139,6 +139,20 @@ def publish(one: RoundAggregation, objects: dict[str, bytes]) -> ModelPublished:
         objects[ref_of(data).sha256] = data
         refs.append(ref_of(data))
     return one.published(refs[0], refs[1] if made.server_state is not None else None)
+
+
+def rounds_of(started: RunStarted, events: Sequence[Stored]) -> dict[int, RoundAggregation]:
+    """Return the rounds of a run after all its events."""
+    run = RunAggregation(started)
+    for stored in events:
+        run.fold(stored)
+    return run.rounds
+
+
+def model_digest(one: RoundAggregation, parent: bytes) -> str:
+    """Return the SHA-256 of the model from the updates that were added, with a strategy that keeps no state."""
+    made = one.made(parent, None)
+    return ref_of(parent if made is None else made.model.tobytes()).sha256
 
 
 @dataclass

@@ -51,7 +51,7 @@ DEAD_AFTER_S = 3.5 * HEARTBEAT_S
 """Seconds without a heartbeat after which an aggregator counts as dead: two heartbeats in a row may be lost."""
 REPORT_INTERVAL = timedelta(seconds=HEARTBEAT_S)
 """How often an unchanged progress report is repeated, because core NATS may drop messages."""
-RoundKey = tuple[str, int]
+_RoundKey = tuple[str, int]
 """The name of a run and the number of a round."""
 OnBatch = Callable[[int], Awaitable[None]]
 """Called after each batch of updates with the stream sequence of the last one."""
@@ -75,11 +75,11 @@ class DistributedAggregation:
         self._own_id = own_id()
         self._split_bytes = int(AggregatorSettings().split_mb * 1e6)
         self._last_heartbeats: dict[str, float] = {}
-        self._rounds: dict[RoundKey, SplitRound] = {}
+        self._rounds: dict[_RoundKey, SplitRound] = {}
         """The rounds that several aggregators split."""
-        self._check_at: dict[RoundKey, datetime] = {}
+        self._check_at: dict[_RoundKey, datetime] = {}
         """When to check a split round again, even without a new event."""
-        self._reported: dict[RoundKey, tuple[PartialSumReady, datetime]] = {}
+        self._reported: dict[_RoundKey, tuple[PartialSumReady, datetime]] = {}
         """The last progress report that this aggregator published for each split round, with its time."""
 
     @contextlib.asynccontextmanager
@@ -114,23 +114,24 @@ class DistributedAggregation:
         without it.
         """
         if members := select_aggregators(aggregation, self._alive(), min_bytes=self._split_bytes):
-            key = (aggregation.state.run, aggregation.state.round)
+            key = _key(aggregation)
             self._rounds[key] = SplitRound(aggregation, members, self._own_id, datetime.now(UTC))
             log.info("round split among %d aggregators", len(members), extra={"run": key[0], "round": key[1]})
 
-    def forget(self, key: RoundKey) -> None:
-        """Drop a round that has its model or has failed."""
+    def forget(self, aggregation: RoundAggregation) -> None:
+        """Drop a round that has its model or has failed, or whose run has ended."""
+        key = _key(aggregation)
         self._rounds.pop(key, None)
         self._check_at.pop(key, None)
         self._reported.pop(key, None)
 
-    def next_check_at(self, key: RoundKey) -> datetime | None:
+    def next_check_at(self, aggregation: RoundAggregation) -> datetime | None:
         """Return when to call ``add_all`` again even if the round has no new event, or None."""
-        return self._check_at.get(key)
+        return self._check_at.get(_key(aggregation))
 
     async def add_all(self, aggregation: RoundAggregation) -> bool:
         """Add the updates that count and were not added yet. Return False if the round cannot be decided on yet."""
-        key = (aggregation.state.run, aggregation.state.round)
+        key = _key(aggregation)
         if (split := self._rounds.get(key)) is None:
             return await self._add(aggregation, aggregation.wanted(), _report_nothing)
 
@@ -177,3 +178,7 @@ class DistributedAggregation:
 
 async def _report_nothing(through: int) -> None:
     """Report no progress: no other aggregator waits for it."""
+
+
+def _key(aggregation: RoundAggregation) -> _RoundKey:
+    return aggregation.state.run, aggregation.state.round

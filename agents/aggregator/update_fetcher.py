@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from typing import NamedTuple
 
-from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.state import PendingUpdate
-from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
+from fedbus.agents.runtime.driver import FetchedUpdate, fetch_update
 from fedbus.bus.objects.store import SHORT, ObjectStore
 from fedbus.bus.process.batches import in_batches
 from fedbus.bus.process.tasks import gather_or_cancel
@@ -20,13 +18,6 @@ MAX_BATCH_BYTES = 8 << 20
 """Most bytes in a batch of several updates, which limits their memory. A larger update is a batch of its own."""
 _BATCHES_AHEAD = 2
 """Batches in memory or on disk at a time: one is added while the next is read."""
-
-
-class FetchedUpdate(NamedTuple):
-    """An update with its bytes, or with the error if they are missing or corrupt."""
-
-    pending: PendingUpdate
-    data: Buffer | FedbusError
 
 
 def batches(updates: Sequence[PendingUpdate]) -> Iterator[list[PendingUpdate]]:
@@ -77,11 +68,4 @@ async def _fetched(objects: ObjectStore, batch: Sequence[PendingUpdate]) -> Asyn
         yield [FetchedUpdate(*pair) for pair in zip(batch, await objects.get_all(refs), strict=True)]
         return
     async with contextlib.AsyncExitStack() as files:
-
-        async def fetch(pending: PendingUpdate) -> FetchedUpdate:
-            try:
-                return FetchedUpdate(pending, await files.enter_async_context(objects.local(pending.update.update)))
-            except (ObjectMissingError, ObjectCorruptError) as error:
-                return FetchedUpdate(pending, error)
-
-        yield await gather_or_cancel(fetch(pending) for pending in batch)
+        yield await gather_or_cancel(fetch_update(objects, pending, files) for pending in batch)

@@ -1,33 +1,41 @@
-"""The dispatcher agent: does the I/O for the rules in ``fedbus.agents.core.rounds.plan``."""
+"""The dispatcher agent: follows all open runs, and carries out the rules in ``fedbus.agents.core.rounds.plan``."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from datetime import UTC, datetime
+from collections.abc import Sequence
+from datetime import datetime
 
 from fedbus.agents.core.rounds.open_runs import OpenRuns, over, unknown
-from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, PublishEvent, ReadDataset, RunState, task_spec
-from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished, RunStarted
-from fedbus.agents.runtime.event_loop import Follower
-from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, RoundStatus, expose, round_metrics
+from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.schemas.events import (
+    OpenRunsCheckpoint,
+    RoundPlanned,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+    TaskAssigned,
+)
+from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.runtime.event_loop import LiveAgent
+from fedbus.agents.runtime.metric_values import MetricValue, RoundStatus, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, PermissionDeniedError
-from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import until
+from fedbus.bus.errors import PermissionDeniedError
 from fedbus.bus.schemas.envelope import Event, Stored
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of, events_of_type
+from fedbus.bus.schemas.values import Ref
 
 log = logging.getLogger(__name__)
 
 
-class Dispatcher:
+class Dispatcher(LiveAgent):
     """Applies events to the ``RunState`` of each run, and carries out the actions that it returns."""
 
     def __init__(self, bus: Bus) -> None:
-        self._bus = bus
-        self._follower = Follower(bus, "dispatcher")
+        super().__init__(bus, "dispatcher")
         self._runs: dict[str, RunState] = {}
         self._open_runs = OpenRuns()
         self._finished: dict[str, str] = {}
@@ -47,15 +55,6 @@ class Dispatcher:
         """The latest event of each open run."""
         self._changed: dict[str, Event] = {}
         """The runs with new events since the last decision, each with its latest event."""
-
-    async def serve(self) -> None:
-        """Process events until cancelled."""
-        await self._follower.serve(self)
-
-    @property
-    def is_live(self) -> bool:
-        """Whether all events that existed at the start have been read."""
-        return self._follower.is_live
 
     def figures(self) -> list[MetricValue]:
         """Return metrics about the rounds of unfinished runs."""
@@ -142,7 +141,7 @@ class Dispatcher:
         await self._publish_checkpoint()
         changed, self._changed = self._changed, {}
         for run, cause in changed.items():
-            await self._act(self._runs[run], cause)
+            await self.dispatch(self._runs[run], cause)
 
     async def _publish_checkpoint(self) -> None:
         """Publish a checkpoint if one is due, unless an event was lost that may have started a run.
@@ -171,55 +170,26 @@ class Dispatcher:
         for run, cause in orphans.items():
             if await self._bus.find(events_of_type(RunFinished.TYPE, run)) is None:
                 reason = f"the broker's store is damaged: the start of the run cannot be read (lost events: {numbers})"
-                await self._follower.publish(
-                    RunFinished(run=run, status="failed", reason=reason, rounds=0), cause=cause
-                )
+                await self.publish(RunFinished(run=run, status="failed", reason=reason, rounds=0), cause)
         self._checked_gaps = lost
 
-    async def _act(self, state: RunState, cause: Event) -> None:
-        intent = state.decide()
-        if isinstance(intent, ReadDataset):
-            await self._open(state, intent)
-            intent = state.decide()
-        match intent:
-            case PublishEvent(data):
-                await self._follower.publish(data, cause=cause)
-            case AssignTasks(tasks):
-                await self._follower.publish_many(tasks, cause=cause)
-                log.info("assigned %d tasks", len(tasks), extra={"run": state.run, "round": tasks[0].round})
-            case PlanRound():
-                try:
-                    await self._plan(state.started, intent, cause)
-                except (ObjectMissingError, ObjectCorruptError) as error:
-                    await self._follower.publish(intent.failed(f"its base model: {error}"), cause=cause)
+    async def store_spec(self, spec: TaskSpec) -> Ref:
+        """Store the settings of a round's tasks, and check at the same time that its base model exists."""
+        return (await asyncio.gather(self.objects.expect(spec.base_model), super().store_spec(spec)))[1]
 
-    async def _open(self, state: RunState, intent: ReadDataset) -> None:
-        try:
-            state.open(await self._bus.objects.get(intent.dataset))
-        except (ObjectMissingError, ObjectCorruptError) as error:
-            state.problem = f"dataset: {error}"
+    async def publish(self, data: Payload, cause: Event | None) -> None:
+        """Publish an event, and log a plan."""
+        await self._follower.publish(data, cause=cause)
+        if isinstance(data, RoundPlanned):
+            fields = {"run": data.run, "round": data.round}
+            log.info("planned for %d users, quorum %d", data.users, data.quorum, extra=fields)
 
-    async def _plan(self, started: RunStarted, plan: PlanRound, cause: Event) -> None:
-        crash_point("dispatcher.planning")
-        base, spec = plan.base_model, task_spec(started, plan)
-        _, ref = await asyncio.gather(
-            self._bus.objects.expect(base),
-            self._bus.objects.put(spec.model_dump_json().encode(), media_type="application/json"),
-        )
-        crash_point("dispatcher.spec_put")
-        planned = plan.planned(ref, datetime.now(UTC))
-        await self._follower.publish(planned, cause=cause)
-        log.info(
-            "planned for %d users, quorum %d",
-            planned.users,
-            planned.quorum,
-            extra={"run": planned.run, "round": planned.round},
-        )
+    async def assign(self, tasks: Sequence[TaskAssigned], cause: Event | None) -> None:
+        """Publish the tasks of a round together."""
+        await self._follower.publish_many(tasks, cause=cause)
+        log.info("assigned %d tasks", len(tasks), extra={"run": tasks[0].run, "round": tasks[0].round})
 
 
 async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the dispatcher until ``stop`` is set."""
-    dispatcher = Dispatcher(bus)
-    # Before the first await, so that the agent is not reported as ready until it has read the stream.
-    expose(MetricSource(dispatcher.figures, lambda: dispatcher.is_live))
-    await until(stop, dispatcher.serve())
+    await Dispatcher(bus).serve_until(stop)

@@ -50,7 +50,7 @@ class MemoryObjects:
             ObjectCorruptError: it does not have the digest ``sha256``. It is not kept.
         """
         content = bytes(data)
-        if sha256 not in (None, hashlib.sha256(content).hexdigest()):
+        if sha256 is not None and sha256 != hashlib.sha256(content).hexdigest():
             raise ObjectCorruptError(f"the bytes do not have the digest {sha256}")
         return self.add(content, media_type)
 

@@ -235,7 +235,7 @@ async def test_an_aggregator_that_ends_between_a_strategys_failure_and_its_event
         await bus.publish(RoundStarted(run=unique_run, round=1))
         answering = asyncio.create_task(answer_all(bus, unique_run))
         with monkeypatch.context() as armed:
-            armed.setattr(aggregator, "crash_point", killed)
+            armed.setattr(aggregator.Aggregator, "reached", staticmethod(killed))
             with pytest.raises(ExceptionGroup) as ended:
                 await killed_aggregator()
         assert ended.group_contains(Killed)

@@ -19,7 +19,6 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.event_log_checks import rounds_of
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer
@@ -28,6 +27,7 @@ from fedbus.bus.recording.files import needed
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, events, of, running, small
+from tests.builders import rounds_of
 from tests.small_data import sources
 
 ROUNDS, BUFFER = 4, 2
@@ -84,7 +84,7 @@ async def test_late_updates_count_and_a_killed_aggregator_changes_nothing(
         await bus.publish(RoundStarted(run=unique_run, round=1))
         answering = asyncio.create_task(answer_late(bus, unique_run))
         with monkeypatch.context() as armed:
-            armed.setattr(aggregator, "crash_point", killed)
+            armed.setattr(aggregator.Aggregator, "reached", staticmethod(killed))
             with pytest.raises(ExceptionGroup) as ended:
                 await killed_aggregator()
         assert ended.group_contains(Killed)

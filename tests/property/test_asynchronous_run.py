@@ -9,11 +9,11 @@ from hypothesis import given, settings
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
-from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import replay_run
 from tests.asynchronous_run import Aggregator, World, simulate
 from tests.builders import publish
 from tests.conftest import examples
+from tests.verified import problems_of
 
 USERS, ROUNDS = 6, 4
 
@@ -33,7 +33,7 @@ def test_every_reader_of_an_asynchronous_run_computes_the_same_models(
     simulate(world, seed)
     events = world.stream.events
     assert [data.status for data in world.all(RunFinished)] == ["completed"]
-    assert check_events(events) == []
+    assert problems_of(events, world.objects) == []
 
     again = Aggregator(world)
     again.fold(events)

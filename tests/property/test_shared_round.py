@@ -18,7 +18,19 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject
 from fedbus.bus.schemas.values import Ref
-from tests.builders import BASE, BASE_REF, PARAMETERS, Stream, assigned, config, planned, ref_of, run_started, submitted
+from tests.builders import (
+    BASE,
+    BASE_REF,
+    PARAMETERS,
+    Stream,
+    assigned,
+    config,
+    model_digest,
+    planned,
+    ref_of,
+    run_started,
+    submitted,
+)
 
 TURNS = 600
 """Turns of random aggregators, after which every simulated round has its model."""
@@ -92,7 +104,7 @@ class SimulatedAggregator:
         """Publish the model or the next decision on the round."""
         decision = self.aggregation.decide(self.world.stream.now)
         if isinstance(decision, MakeModel):
-            model = self.aggregation.digests(BASE.tobytes(), None)[0]
+            model = model_digest(self.aggregation, BASE.tobytes())
             self.world.models.add(model)
             ref = Ref(name=f"sha256-{model}", size=BASE_REF.size, sha256=model)
             self.published = self.world.publish(self.aggregation.published(ref, None))
@@ -140,4 +152,4 @@ def test_crashes_and_lost_messages_of_aggregators_do_not_change_the_model(
         single.fold(stored)
     for pending in single.wanted():
         single.add(pending, world.objects[pending.update.update.sha256])
-    assert world.models == {single.digests(BASE.tobytes(), None)[0]}
+    assert world.models == {model_digest(single, BASE.tobytes())}

@@ -32,7 +32,6 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import ROLES, Replay, Role, replay_run
 from fedbus.agents.tools.cli.main import app
 from fedbus.bus.recording.files import Recording
@@ -40,6 +39,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen
 from tests.conftest import SMALL_RUN
+from tests.verified import problems_of
 
 P = TypeVar("P", bound=Payload)
 
@@ -70,7 +70,7 @@ def test_a_checkpoint_of_open_runs_does_not_change_a_replay(recorded_run: Record
     checkpoint = dataclasses.replace(last, sequence=last.sequence + 1, event=event)
     outcome = replay_run([*recorded_run.events, checkpoint], recorded_run.objects)
     assert outcome.differences == []
-    assert check_events([*recorded_run.events, checkpoint]) == check_events(recorded_run.events)
+    assert problems_of([*recorded_run.events, checkpoint], recorded_run.objects) == []
 
 
 def test_browser_and_native_client_both_took_part(recorded_run: Recording) -> None:

@@ -1,13 +1,12 @@
 """The aggregation of one round: which updates to add, which events to publish, and the resulting model.
 
-This module does no I/O. Its callers read events, load objects and publish the results.
+This module does no I/O. A ``Driver`` loads the objects and publishes the results.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 from functools import cached_property
 from itertools import islice
@@ -17,7 +16,7 @@ import numpy as np
 from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, clipped_parts
 from fedbus.agents.core.learning.fixed_point import inputs_digest
 from fedbus.agents.core.learning.selection import ExampleCounts, steps_taken
-from fedbus.agents.core.rounds.asynchronous import round_state
+from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
 from fedbus.agents.core.rounds.attacks.forging import under_attack
 from fedbus.agents.core.rounds.server_update import (
     AggregatedModel,
@@ -50,20 +49,17 @@ MAX_TOGETHER = 1 << 18
 the copies would need much memory."""
 
 
-@dataclass(frozen=True)
 class MakeModel:
     """The decision to make the round's model.
 
     Compute it with ``RoundAggregation.made``, store it, and publish the event from ``RoundAggregation.published``.
     """
 
-    plan: RoundPlanned
-
 
 class RoundAggregation:
     """One round from its first event to its model.
 
-    Call ``fold`` with every event that ``RoundRouter`` delivers to the round, then ``add`` with every update that
+    Call ``fold`` with every event that ``RunAggregation`` delivers to the round, then ``add`` with every update that
     ``wanted`` returns, and then ``decide``.
 
     Attributes:
@@ -273,8 +269,8 @@ class RoundAggregation:
         """Return the factor for the values of a stale update, or None if it is 1."""
         return staleness_factor(self._config.asynchronous, self.state.round - pending.update.round)
 
-    def lost(self, error: ObjectMissingError | ObjectCorruptError) -> None:
-        """Record that an object needed for the model cannot be read. ``decide`` then returns ``round.failed``."""
+    def fail(self, error: StrategyBrokenError | ObjectMissingError | ObjectCorruptError) -> None:
+        """Record why the round can have no model. ``decide`` then returns ``round.failed``."""
         self._failure = error
 
     def rejection_of(self, pending: PendingUpdate, error: FedbusError) -> UpdateRejected:
@@ -298,7 +294,7 @@ class RoundAggregation:
                 {"run": state.run, "round": state.round, "reason": reason[:500], "code": code}
             )
         if state.plan is not None and state.closed is not None and not self._problem:
-            return MakeModel(state.plan)
+            return MakeModel()
         return state.decide(now)
 
     def made(self, parent: Buffer, before: Buffer | None, new: NewArray = in_memory) -> AggregatedModel | None:
@@ -336,14 +332,6 @@ class RoundAggregation:
             self._failure = error
             raise
 
-    def digests(self, parent: Buffer, before: Buffer | None, new: NewArray = in_memory) -> tuple[str, str | None]:
-        """Return the SHA-256 of the model to publish, and of the server state, if any. See ``made``."""
-        made = self.made(parent, before, new)
-        if made is None:
-            plan = self.required_plan()
-            return plan.base_model.sha256, plan.server_state.sha256 if plan.server_state is not None else None
-        return made.digests()
-
     def published(self, model: Ref, server_state: Ref | None) -> ModelPublished:
         """Return the event that publishes ``model`` as the result of this round."""
         state = self.state
@@ -376,6 +364,21 @@ class RoundAggregation:
     def is_over(self) -> bool:
         """Whether the round has its model or has failed."""
         return self.state.published is not None or self.state.failed is not None
+
+    @contextlib.contextmanager
+    def without(self, pending: PendingUpdate, data: Buffer) -> Iterator[None]:
+        """Leave an update of a closed round out until the end of the block.
+
+        Add the ``wanted`` updates again before ``made``. A mean subtracts the update, so it keeps the others.
+        """
+        del self.state.counted[pending.update.user]
+        if type(self._accumulator) is RunningMean and self.has(pending):
+            self._accumulator.remove(self._parts(pending, data, self._added.pop(pending.sequence)), pending.weight)
+        # The limit has to be computed again, because the median norm depends on all updates.
+        vars(self).pop("limit", None)
+        yield
+        self.state.counted[pending.update.user] = pending
+        vars(self).pop("limit", None)
 
     def release(self) -> None:
         """Drop all added updates, to free their memory and files."""
@@ -414,3 +417,39 @@ class RoundAggregation:
     def _parameters(self) -> int:
         """The number of trainable parameters. The base model's object has 4 bytes for each."""
         return self.required_plan().base_model.size // 4
+
+
+class RunAggregation:
+    """The rounds of one run. Pass every event of the run once to ``fold`` or ``deliveries``, in stream order.
+
+    Attributes:
+        rounds: the rounds that have received an event and were not dropped, by number.
+    """
+
+    def __init__(self, started: RunStarted) -> None:
+        self.started = started
+        self.rounds: dict[int, RoundAggregation] = {}
+        self._router = RoundRouter(started.config)
+        self._dropped: set[int] = set()
+
+    def round(self, number: int) -> RoundAggregation:
+        """Return a round. Before its first event, it is empty."""
+        if number not in self.rounds:
+            self.rounds[number] = RoundAggregation(self.started, number)
+        return self.rounds[number]
+
+    def deliveries(self, stored: Stored) -> Iterator[tuple[RoundAggregation, Stored]]:
+        """Yield the events that the caller has to apply now, each with its round. See ``RoundRouter.deliveries``."""
+        for number, event in self._router.deliveries(stored):
+            if number not in self._dropped:
+                yield self.round(number), event
+
+    def fold(self, stored: Stored) -> None:
+        """Apply one event to the rounds that it belongs to."""
+        for aggregation, event in self.deliveries(stored):
+            aggregation.fold(event)
+
+    def drop(self, number: int) -> None:
+        """Forget a round that is over, and ignore its later events."""
+        del self.rounds[number]
+        self._dropped.add(number)

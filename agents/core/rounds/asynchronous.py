@@ -178,10 +178,7 @@ class RoundRouter:
     round that closes with it, whatever round its task is from: ``RoundClosed.through`` separates the updates of two
     rounds. So the events alone decide, and every reader of the stream gets the same result.
 
-    Pass every event of the run once, in stream order::
-
-        for number, event in router.deliveries(stored):
-            rounds[number].fold(event)  # a RoundAggregation
+    Pass every event of the run once to ``deliveries``, in stream order.
     """
 
     def __init__(self, config: RunConfig) -> None:

@@ -1,6 +1,6 @@
 """The rules of the dispatcher: select users, plan rounds, assign tasks, start the next round and finish the run.
 
-This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide`` returns the next action. The caller
+This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide`` returns the next action. A ``Driver``
 carries it out, and the resulting events come back through ``fold``.
 """
 
@@ -10,6 +10,7 @@ import math
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
+from typing import Literal
 
 import numpy as np
 from pydantic import ValidationError
@@ -112,14 +113,8 @@ class AssignTasks:
     tasks: tuple[TaskAssigned, ...]
 
 
-@dataclass(frozen=True)
-class PublishEvent:
-    """Publish this event."""
-
-    data: Payload
-
-
-Intent = ReadDataset | PlanRound | AssignTasks | PublishEvent
+Intent = ReadDataset | PlanRound | AssignTasks | Payload
+"""An action of the dispatcher. A payload is an event to publish."""
 
 
 _PROGRESS_EVENTS = (
@@ -215,13 +210,16 @@ class RunState:
         """Read the users from the run's dataset object, and validate the run's settings. Errors go to ``problem``."""
         try:
             check_settings(self.started.config)
-            parsed = RunDataset.model_validate_json(dataset) if isinstance(dataset, bytes) else dataset
-            self.users = tuple(user.user for user in parsed.users)
-            self.states.begin({user.user: user.state for user in parsed.users if user.state is not None})
+            self.read_users(RunDataset.model_validate_json(dataset) if isinstance(dataset, bytes) else dataset)
         except ValidationError as error:
             self.problem = f"dataset: {describe_error(error)}"
         except FedbusError as error:
             self.problem = f"{error.message} ({error.hint})"
+
+    def read_users(self, dataset: RunDataset) -> None:
+        """Read the users from the run's dataset, without validating the run's settings."""
+        self.users = tuple(user.user for user in dataset.users)
+        self.states.begin({user.user: user.state for user in dataset.users if user.state is not None})
 
     def fold(self, stored: Stored) -> None:
         """Apply one event of this run. Applying it twice changes nothing."""
@@ -267,7 +265,7 @@ class RunState:
         if self.finished is not None:
             return None
         if self.problem:
-            return PublishEvent(RunFinished(run=self.run, status="failed", reason=self.problem[:500], rounds=0))
+            return RunFinished(run=self.run, status="failed", reason=self.problem[:500], rounds=0)
         if not self.users:
             return ReadDataset(self.started.dataset)
         number = self._current_round()
@@ -277,7 +275,7 @@ class RunState:
             if last >= rounds:
                 return self._finish(last)
             # Only an operator can request the first round.
-            return PublishEvent(RoundStarted(run=self.run, round=number)) if last >= 1 else None
+            return RoundStarted(run=self.run, round=number) if last >= 1 else None
         if number > rounds:
             # Another program has requested a round that the run does not have.
             return self._finish(last)
@@ -285,9 +283,7 @@ class RunState:
 
     def _continue_round(self, number: int, progress: RoundProgress) -> Intent | None:
         if progress.failed is not None:
-            return PublishEvent(
-                self._finished_event("failed", f"round {number}: {progress.failed.reason}"[:500], number - 1)
-            )
+            return self._finished_event("failed", f"round {number}: {progress.failed.reason}", number - 1)
         planned = progress.planned
         if progress.closed or progress.started is None or (planned and len(progress.assigned) >= planned.users):
             return None
@@ -308,7 +304,7 @@ class RunState:
             return None
         users = tuple(user for user in picked if self._usable(user))
         if not users:
-            return PublishEvent(RoundFailed(run=self.run, round=number, reason="no picked user has a labelled image"))
+            return RoundFailed(run=self.run, round=number, reason="no picked user has a labelled image")
         config = self.started.config
         busy = self._busy.at(number) if self._busy is not None else ()
         newest = self.newest_model(number)
@@ -327,7 +323,7 @@ class RunState:
         )
 
     def _largest_value(self, users: tuple[str, ...]) -> float:
-        return value_bound(len(users), max(self._labelled_images(user) for user in users))
+        return value_bound(len(users), max(self._weight(user) for user in users))
 
     @cached_property
     def _largest_value_of_all(self) -> float:
@@ -382,7 +378,7 @@ class RunState:
         # Another program may have published ``round.planned`` before all users were labelled.
         return user in self.labelled and any(label is not None for label in self.labelled[user].labels)
 
-    def _labelled_images(self, user: str) -> int:
+    def _weight(self, user: str) -> int:
         """Return the weight of the user's update: the number of labelled examples."""
         return sum(label is not None for label in self.labelled[user].labels)
 
@@ -410,22 +406,15 @@ class RunState:
         """Finish a run that has all its models, once the last one is evaluated or its evaluation has failed."""
         progress = self.rounds[last]
         if progress.evaluated:
-            return PublishEvent(self._finished_event("completed", "", last))
+            return self._finished_event("completed", "", last)
         if progress.evaluation_failed is not None:
             reason = f"the model of round {last} has no evaluation: {progress.evaluation_failed.reason}"
-            return PublishEvent(self._finished_event("completed", reason[:500], last))
+            return self._finished_event("completed", reason, last)
         return None
 
-    def _finished_event(self, status: str, reason: str, last: int) -> RunFinished:
-        return RunFinished.model_validate(
-            {
-                "run": self.run,
-                "status": status,
-                "reason": reason,
-                "rounds": last,
-                "final_model": self.newest_model(last + 1),
-            }
-        )
+    def _finished_event(self, status: Literal["completed", "failed"], reason: str, last: int) -> RunFinished:
+        model = self.newest_model(last + 1)
+        return RunFinished(run=self.run, status=status, reason=reason[:500], rounds=last, final_model=model)
 
 
 def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:

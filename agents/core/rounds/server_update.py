@@ -6,7 +6,6 @@ follow from the events alone, so every reader of the stream gets the same model.
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
@@ -111,10 +110,6 @@ class AggregatedModel:
     model: NDArray[np.float32]
     server_state: NDArray[np.float32] | None
 
-    def digests(self) -> tuple[str, str | None]:
-        """Return the SHA-256 of the model and of the server state."""
-        return _digest(self.model), _digest(self.server_state) if self.server_state is not None else None
-
 
 def server_update(
     strategy: AnyStrategy,
@@ -185,7 +180,3 @@ def _floats(what: str, data: Buffer, count: int) -> Vector:
 def _split(values: NDArray[np.float32], names: tuple[str, ...]) -> dict[str, Vector]:
     size = len(values) // len(names)
     return {name: values[index * size : (index + 1) * size] for index, name in enumerate(names)}
-
-
-def _digest(values: NDArray[np.float32]) -> str:
-    return hashlib.sha256(values.astype("<f4", copy=False).data).hexdigest()

@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_engine
 from fedbus.agents.tools.analysis.replay import HeldOut, find_object
-from fedbus.agents.tools.analysis.replay.outcome import Objects
+from fedbus.agents.tools.analysis.replay.outcome import Objects, first_start
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.files import temporary_folder
@@ -30,9 +30,7 @@ def recorded_held_out(recording: Recording) -> Iterator[HeldOut | None]:
     Raises:
         FedbusError: see ``opened_held_out``.
     """
-    started = next(
-        (stored.event.data for stored in recording.events if isinstance(stored.event.data, RunStarted)), None
-    )
+    started = first_start(recording.events)
     if started is None or recording.include != "all":
         yield None
         return

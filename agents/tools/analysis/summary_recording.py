@@ -7,9 +7,10 @@ from functools import partial
 from pathlib import Path
 from typing import Literal
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.run_lookup import find_models
+from fedbus.agents.tools.analysis.replay.outcome import first_start
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.weights import whole_model
@@ -51,8 +52,7 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
         FedbusError: the run's dataset or artifacts are missing or malformed.
     """
     payloads = [stored.event.data for stored in events]
-    started = next((data for data in payloads if isinstance(data, RunStarted)), None)
-    if started is None:
+    if (started := first_start(events)) is None:
         return []
     dataset = await read_document(bus, started.dataset, RunDataset)
     models = await find_models(bus, started)

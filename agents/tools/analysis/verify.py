@@ -1,34 +1,109 @@
-"""Verify runs on a live bus: read their events and objects, and check the event log."""
+"""Verify a run: replay it, and check for missing events and objects.
+
+Together, the checks show that every model is the aggregate of exactly the accepted updates, and that the numbers of
+examples that clients report match their tasks.
+
+``fedbus replay`` reports every difference from the rules. A sound run can have some, because an event may arrive while
+an agent decides. So ``verify`` compares only what timing cannot change (``_FACTS``). It reads models and updates one at
+a time, so that a run need not fit into memory.
+"""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import Any, TypeVar
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
-from fedbus.agents.core.schemas.run_config import TaskSpec
-from fedbus.agents.runtime.model_files import local_parents, new_arrays
-from fedbus.agents.tools.analysis.event_log_checks import (
-    LOST,
-    Problem,
-    check_decisions,
-    check_events,
-    check_model,
-    check_sequence,
-    rounds_of,
+from fedbus.agents.core.schemas.events import (
+    ModelEvaluated,
+    ModelPublished,
+    RoundClosed,
+    RoundFailed,
+    RoundPlanned,
+    RunFinished,
+    TaskAssigned,
+    UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.tools.analysis.replay.outcome import Replay, first_start
+from fedbus.agents.tools.analysis.replay.rounds import LOST, AggregatorReplay, DispatcherReplay, DryRun, state_digest
+from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import EventBus
-from fedbus.bus.recording.files import Recording, bus_of
+from fedbus.bus.interface import Objects
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.subjects import EVENTS
+from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.bus.schemas.values import Ref
+
+D = TypeVar("D", bound=BaseModel)
+_FACTS: dict[type[Payload], tuple[tuple[str, Callable[[Any], object], str], ...]] = {
+    RoundPlanned: (("server_state", state_digest, "the planned server state is not that of the previous round"),),
+    TaskAssigned: (
+        (
+            "labels",
+            lambda task: (task.shard, task.labels),
+            "the task of {event.user} has other examples or labels than follow from those of the labeller",
+        ),
+    ),
+    RoundClosed: (
+        (
+            "accepted",
+            lambda closed: closed.accepted,
+            "{replayed} updates count, but {recorded} according to round.closed",
+        ),
+        (
+            "tasks",
+            lambda closed: closed.accepted + closed.missing + closed.rejected,
+            "round.closed accounts for {recorded} tasks, but {replayed} were planned",
+        ),
+    ),
+    ModelPublished: (
+        ("parent", lambda model: model.parent, "the model's parent is not the planned base model"),
+        (
+            "inputs",
+            lambda model: (model.inputs_digest, model.updates),
+            "the inputs recorded for the model are not the accepted updates",
+        ),
+        (
+            "strategy",
+            lambda model: model.strategy,
+            "the model was aggregated by {recorded}, but the run's strategy is {replayed}",
+        ),
+        (
+            "aggregate",
+            lambda model: model.model.sha256,
+            "the model is {recorded}, but its accepted updates give {replayed}",
+        ),
+        ("server_state", state_digest, "the server state is {recorded}, but its accepted updates give {replayed}"),
+    ),
+    ModelEvaluated: (("evaluation", lambda scores: scores.model, "the evaluated model is not the round's model"),),
+    RunFinished: (
+        ("rounds", lambda end: end.status, "the run has {recorded}, but according to its rounds it has {replayed}"),
+        ("final_model", lambda end: end.final_model, "the final model is not the model of the last round"),
+    ),
+}
+"""What a recorded event must have in common with the replayed one: the code of the problem, the value, and a text."""
+
+
+@dataclass(frozen=True)
+class Problem:
+    """An inconsistency in the event log. ``sequence`` is that of the event that shows it, if there is one."""
+
+    code: str
+    what: str
+    sequence: int | None = None
+
+    def __str__(self) -> str:
+        event = f"event {self.sequence}: " if self.sequence is not None else ""
+        return f"{event}{self.what} [{self.code}]"
 
 
 @dataclass
@@ -66,79 +141,137 @@ async def verify_runs(bus: Bus, runs: Sequence[str]) -> dict[str, Verification]:
             events.append(stored)
     # Free the memory of other runs' events.
     del stream
-    return {run: await _verify(bus, events, gaps) for run, events in by_run.items()}
+    driver = DryRun(bus.objects, uses_broker=True)
+    return {run: await _verify(driver, events, Verification(problems=list(gaps))) for run, events in by_run.items()}
 
 
 async def verify_recording(recording: Recording) -> Verification:
     """Verify a recorded run like ``verify_run``, except for gaps, which events of other runs leave in a recording."""
-    return await _verify(bus_of(recording), recording.events, [], has_updates=recording.include != "summary")
+    result = Verification(has_updates=recording.include != "summary")
+    return await _verify(DryRun(MemoryObjects(recording.objects)), recording.events, result)
 
 
-async def _verify(
-    bus: EventBus, events: Sequence[Stored], gaps: Sequence[Problem], *, has_updates: bool = True
-) -> Verification:
-    result = Verification(events=len(events), problems=list(gaps), has_updates=has_updates)
-    result.problems += check_events(events)
-    started = next((stored.event.data for stored in events if isinstance(stored.event.data, RunStarted)), None)
-    if isinstance(started, RunStarted):
-        await _check_objects(bus, result, started, events)
+def check_sequence(sequences: Sequence[int], first: int, last: int) -> list[Problem]:
+    """Report numbers from ``first`` to ``last`` that are missing in ``sequences``, at most 100 of them."""
+    missing = sorted(set(range(first, last + 1)) - set(sequences))
+    return [Problem("sequence_gap", f"the stream has no event {number}", number) for number in missing[:100]]
+
+
+async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification) -> Verification:
+    """Replay the events of one run, and add what it finds to ``result``."""
+    result.events = len(events)
+    result.problems += _duplicates(events)
+    if (started := first_start(events)) is None:
+        result.problems.append(Problem("no_start", "the run has no run.started event"))
+        return result
+    # The replays get no objects, so they compare only events. ``_recompute`` reads the models and updates.
+    aggregator, unused = AggregatorReplay(started, {}, has_updates=False), Replay(started.run)
+    checks = [aggregator.check]
+    if dataset := await _document(driver.objects, result, "the dataset", started.dataset, RunDataset):
+        dispatcher = DispatcherReplay(started, {})
+        # This machine need not accept the run's settings. For example, it may lack the strategy.
+        dispatcher.state.read_users(dataset)
+        gateway, evaluator = GatewayReplay(dataset, {}, has_updates=False), EvaluatorReplay(started, dataset, {}, None)
+        checks += [dispatcher.check, gateway.check, evaluator.check]
+    recomputed: set[int] = set()
+    for stored in events:
+        data, found = stored.event.data, list[Problem]()
+        if result.has_updates and isinstance(data, ModelPublished):
+            made = await _recompute(driver, aggregator.run.round(data.round), result)
+            if made is not None:
+                recomputed.add(data.round)
+                found += _contradictions(stored, made)
+        for check in checks:
+            if (replayed := check(stored, unused)) is not data:
+                found += _contradictions(stored, replayed)
+        result.problems += {problem.code: problem for problem in found}.values()
+    for number, aggregation in sorted(aggregator.run.rounds.items()):
+        await _check_round(driver.objects, aggregation, result, has_read_updates=number in recomputed)
     return result
 
 
-async def _check_objects(bus: EventBus, result: Verification, started: RunStarted, events: Sequence[Stored]) -> None:
-    """Aggregate the updates of each round again, and check the stored objects."""
-    rounds = rounds_of(started, events)
-    specs: dict[int, TaskSpec] = {}
-    for number, aggregation in rounds.items():
-        if (plan := aggregation.state.plan) is None:
-            continue
-        try:
-            specs[number] = TaskSpec.model_validate_json(await bus.objects.get(plan.spec))
-            await _add_updates(bus, result, aggregation)
-            if not result.has_updates:
-                continue
-            if aggregation.state.published is not None:
-                result.models += 1
-                result.problems += check_model(aggregation, *await _digests(bus, aggregation, plan))
-        except (FedbusError, ValidationError) as error:
-            reason = describe_error(error) if isinstance(error, ValidationError) else str(error)
-            result.problems.append(Problem("object", f"round {number}: its model cannot be recomputed: {reason}"))
-        aggregation.release()
-        if aggregation.state.failed is not None and aggregation.state.failed.code in LOST:
-            for what, ref in (("base model", plan.base_model), ("server state", plan.server_state)):
-                await _check_object(bus, result, f"round {number}: the {what}", ref)
-        if (published := aggregation.state.published) is not None:
-            for what, ref in (("model", published.model), ("server state", published.server_state)):
-                await _check_object(bus, result, f"round {number}: the {what}", ref)
-    result.problems += check_decisions(events, specs, rounds)
+def _duplicates(events: Sequence[Stored]) -> Iterator[Problem]:
+    """Yield the events that have the same subject as an earlier one, because every event has its own subject."""
+    seen: dict[str, int] = {}
+    for stored in events:
+        if (subject := event_subject(stored.event.data)) in seen:
+            yield Problem("written_twice", f"{subject} is a duplicate of event {seen[subject]}", stored.sequence)
+        seen.setdefault(subject, stored.sequence)
 
 
-async def _add_updates(bus: EventBus, result: Verification, aggregation: RoundAggregation) -> None:
-    """Add the accepted updates of a round one by one, so that memory does not grow with their number."""
-    for pending in aggregation.wanted():
-        update = pending.update
-        result.updates += 1
-        result.images += len(update.metrics.predictions)
-        if not result.has_updates:
-            continue
+def _contradictions(stored: Stored, replayed: object) -> Iterator[Problem]:
+    """Yield how an event contradicts ``replayed``: the event that the rules give in its place, or why there is none."""
+    data = stored.event.data
+    where = "" if isinstance(data, RunFinished) else f"round {getattr(data, 'round', 0)}: "
+    if type(replayed) is type(data):
+        for code, value, text in _FACTS.get(type(data), ()):
+            if value(data) != value(replayed):
+                what = text.format(event=data, recorded=value(data), replayed=value(replayed))
+                yield Problem(code, where + what, stored.sequence)
+        return
+    match data:
+        case UpdateSubmitted():
+            code, what = "decision", f"the update of {data.user}: {replayed}"
+        case RoundFailed() if data.code is not None and isinstance(replayed, str):
+            code, what = "failure", replayed
+        case ModelPublished():
+            code, what = "unclosed", "a model was published before the round closed"
+        case RunFinished(status="completed"):
+            code, what = "rounds", "the run completed, but not all of its rounds have a model"
+        case RoundPlanned() | TaskAssigned() | RoundClosed():
+            code, what = _FACTS[type(data)][0][0], f"{data.TYPE} does not follow from the events before it"
+        case _:
+            return
+    yield Problem(code, where + what, stored.sequence)
+
+
+async def _recompute(driver: DryRun, aggregation: RoundAggregation, result: Verification) -> ModelPublished | None:
+    """Aggregate the updates of a closed round again, and return the event with its model."""
+    if aggregation.state.closed is None or aggregation.is_over:
+        return None
+    result.models += 1
+    if isinstance(made := await driver.last_event(aggregation), ModelPublished):
+        return made
+    reason = made.reason if isinstance(made, RoundFailed) else made
+    text = f"round {aggregation.state.round}: its model cannot be recomputed: {reason}"
+    result.problems.append(Problem("object", text))
+    return None
+
+
+async def _check_round(
+    objects: Objects, aggregation: RoundAggregation, result: Verification, *, has_read_updates: bool
+) -> None:
+    """Count a round's accepted updates, and report its missing rejections and objects."""
+    state, where = aggregation.state, f"round {aggregation.state.round}"
+    for rejection in state.unpublished_rejections():
+        text = f"{where}: this update does not count, but has no update.rejected event"
+        result.problems.append(Problem("unsaid_refusal", text, rejection.sequence))
+    if state.plan is None:
+        return
+    await _document(objects, result, f"{where}: the spec", state.plan.spec, TaskSpec)
+    accepted = state.accepted().values()
+    result.updates += len(accepted)
+    result.images += sum(len(pending.update.metrics.predictions) for pending in accepted)
+    needed: list[tuple[str, Ref | None, int | None]] = []
+    if not has_read_updates:
+        needed += [(f"update of {one.update.user}", one.update.update, one.sequence) for one in accepted]
+    if state.failed is not None and state.failed.code in LOST:
+        needed += [("base model", state.plan.base_model, None), ("server state", state.plan.server_state, None)]
+    if state.published is not None:
+        needed += [("model", state.published.model, None), ("server state", state.published.server_state, None)]
+    for what, ref, sequence in needed if result.has_updates else ():
         try:
-            async with bus.objects.local(update.update) as data:
-                await asyncio.to_thread(aggregation.add, pending, data)
+            if ref is not None:
+                await objects.check(ref)
         except FedbusError as error:
-            text = f"round {aggregation.state.round}: the update of {update.user}: {error.message}"
-            result.problems.append(Problem("object", text, pending.sequence))
+            result.problems.append(Problem("object", f"{where}: the {what}: {error.message}", sequence))
 
 
-async def _digests(bus: EventBus, aggregation: RoundAggregation, plan: RoundPlanned) -> tuple[str, str | None]:
-    """Compute the round's model and server state from the added updates, and return their SHA-256 digests."""
-    async with local_parents(bus.objects, plan) as (base_model, server_state):
-        with new_arrays() as new:
-            return await asyncio.to_thread(aggregation.digests, base_model, server_state, new)
-
-
-async def _check_object(bus: EventBus, result: Verification, what: str, ref: Ref | None) -> None:
+async def _document(objects: Objects, result: Verification, what: str, ref: Ref, schema: type[D]) -> D | None:
+    """Read a JSON object. If it is missing or malformed, add a problem and return None."""
     try:
-        if ref is not None:
-            await bus.objects.check(ref)
-    except FedbusError as error:
-        result.problems.append(Problem("object", f"{what}: {error.message}"))
+        return schema.model_validate_json(await objects.get(ref))
+    except (FedbusError, ValidationError) as error:
+        reason = describe_error(error) if isinstance(error, ValidationError) else error.message
+        result.problems.append(Problem("object", f"{what}: {reason}"))
+        return None

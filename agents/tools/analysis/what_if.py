@@ -18,21 +18,19 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.rounds.asynchronous import RoundRouter
+from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.attacks.hostile_users import select_hostile
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
 from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, listed
 from fedbus.agents.tools.analysis.replay import HeldOut
-from fedbus.agents.tools.analysis.replay.outcome import Objects, find_object, parameters_of
+from fedbus.agents.tools.analysis.replay.outcome import Objects, find_object, parameters_of, recorded_start
 from fedbus.agents.tools.analysis.replay_evaluation import opened_held_out
 from fedbus.agents.tools.analysis.tables import ResultTable
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -118,7 +116,7 @@ class AggregatedRound:
         users: the users whose updates it is made from.
     """
 
-    def __init__(self, published: ModelPublished, aggregation: _Aggregation, objects: Objects, before: Any) -> None:
+    def __init__(self, published: ModelPublished, aggregation: RoundAggregation, objects: Objects, before: Any) -> None:
         self.published = published
         self._aggregation, self._objects, self._before = aggregation, objects, before
         self.users = tuple(aggregation.state.accepted())
@@ -131,12 +129,9 @@ class AggregatedRound:
 
     def without(self, user: str) -> Model:
         """Return the model that the round would have without the update of this user."""
-        aggregation = self._aggregation
-        pending = aggregation.state.counted[user]
-        aggregation.leave_out(pending, self._update(pending))
-        model, _ = self._made()
-        aggregation.take_back(pending)
-        return model
+        pending = self._aggregation.state.counted[user]
+        with self._aggregation.without(pending, self._update(pending)):
+            return self._made()[0]
 
     def _made(self) -> tuple[Model, Any]:
         aggregation = self._aggregation
@@ -170,16 +165,15 @@ def aggregate_again(
         ObjectMissingError: a model or update is missing.
         FedbusError: the strategy cannot aggregate the updates of a round.
     """
-    started = next((stored.event.data for stored in events if isinstance(stored.event.data, RunStarted)), None)
-    if not isinstance(started, RunStarted):
-        raise ObjectMissingError("the recording has no run.started event")
+    started = recorded_start(events)
     is_same_strategy = changed.config.strategy == started.config.strategy
-    router, rounds = RoundRouter(changed.config), dict[int, _Aggregation]()
+    run = RunAggregation(changed)
     newest, state = started.base_model.sha256, None
     for stored in events:
         data = stored.event.data
-        if isinstance(data, ModelPublished) and data.round in rounds:
-            aggregation = rounds.pop(data.round)
+        if isinstance(data, ModelPublished) and data.round in run.rounds:
+            aggregation = run.rounds[data.round]
+            run.drop(data.round)
             plan = aggregation.required_plan()
             if plan.base_model.sha256 != newest:
                 # The operator chose another base model, which the server state does not fit.
@@ -190,35 +184,9 @@ def aggregate_again(
             yield aggregated
             newest, state = data.model.sha256, aggregated.server_state
             aggregation.release()
-        for number, event in router.deliveries(stored):
-            if isinstance(event.event.data, ModelPublished):
-                continue
-            if isinstance(event.event.data, UpdateSubmitted) and event.event.data.user in without:
-                continue
-            if number not in rounds:
-                rounds[number] = _Aggregation(changed, number)
-            rounds[number].fold(event)
-
-
-class _Aggregation(RoundAggregation):
-    """The aggregation of a closed round, from which single updates can be left out for a while."""
-
-    def leave_out(self, pending: PendingUpdate, data: bytes) -> None:
-        """Leave out an update. A mean subtracts it, so the others need not be added again."""
-        del self.state.counted[pending.update.user]
-        if type(self._accumulator) is RunningMean and pending.sequence in self._added:
-            parts = self._parts(pending, data, self._added.pop(pending.sequence))
-            self._accumulator.remove(parts, pending.weight)
-        self._forget_limit()
-
-    def take_back(self, pending: PendingUpdate) -> None:
-        """Let an update count again that was left out."""
-        self.state.counted[pending.update.user] = pending
-        self._forget_limit()
-
-    def _forget_limit(self) -> None:
-        """Compute the norm limit again when it is needed, because the median norm depends on all updates."""
-        vars(self).pop("limit", None)
+        for aggregation, event in run.deliveries(stored):
+            if not (isinstance(update := event.event.data, UpdateSubmitted) and update.user in without):
+                aggregation.fold(event)
 
 
 Progress = Callable[[int, int | None], object]
@@ -271,11 +239,7 @@ class WhatIf:
     """
 
     def __init__(self, recording: Recording) -> None:
-        started = next(
-            (stored.event.data for stored in recording.events if isinstance(stored.event.data, RunStarted)), None
-        )
-        if started is None:
-            raise ObjectMissingError("the recording has no run.started event")
+        started = recorded_start(recording.events)
         if recording.include == "summary":
             raise ObjectMissingError("the recording has no updates", hint=RECORD_AGAIN)
         self.started = started

@@ -1,6 +1,6 @@
 """Simulate one run: apply the rules of the dispatcher, the gateway, the aggregator and the evaluator in one process.
 
-The rules are those of the agents (``fedbus.agents.core``), so a simulation ends with the same model as a live run.
+The rules and their ``Driver`` are those of the agents, so a simulation ends with the same model as a live run.
 Nothing here depends on the order in which workers finish. Updates enter the log in the order of their tasks, or in that
 of their virtual arrival, and the scores of a model before the end of the next round.
 """
@@ -12,23 +12,22 @@ from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Literal, get_args
+from functools import partial
+from typing import Literal, get_args
 
 import numpy as np
 
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import norm_problem
 from fedbus.agents.core.learning.scores import ModelScores, details_of, evaluation_of
-from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
-from fedbus.agents.core.rounds.asynchronous import RoundRouter
-from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, PublishEvent, ReadDataset, RunState, task_spec
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
+from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
+    ModelPublished,
     RejectionCode,
     RoundClosed,
-    RoundPayload,
     RoundStarted,
     RunFinished,
     RunStarted,
@@ -38,8 +37,8 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
+from fedbus.agents.runtime.driver import Driver, without_waiting
 from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals
 from fedbus.agents.tools.simulation.learner import RoundInputs, Vector
@@ -47,7 +46,7 @@ from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.bus.interface import DEFAULT_TYPE, reference_to
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 
@@ -79,11 +78,10 @@ TOGETHER = 64
 """Most updates that are added at once. More are not faster, because they no longer fit into the CPU's cache."""
 TOGETHER_BYTES = 1 << 24
 """Bytes of updates that wait to be added. More would fill the memory with those of a large model."""
-UPDATE_TYPE = "application/octet-stream"
-"""Media type of updates."""
+_BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
 
 
-class SimulatedRun:
+class SimulatedRun(Driver):
     """A run that has been started and labelled in ``log``, and that ``finish`` carries out.
 
     Args:
@@ -95,6 +93,8 @@ class SimulatedRun:
         keeps_updates: whether ``objects`` keeps the updates, for a recording that can be replayed.
         watch: called with each new event.
         has_data: whether the dataset has the users' examples. Otherwise, see ``_populate``.
+        restarts: agents that crash and start again, to test that they need no state but the events. They need
+            ``keeps_updates``.
     """
 
     def __init__(
@@ -105,23 +105,23 @@ class SimulatedRun:
         arrivals: Arrivals,
         crew: Elastic,
         *,
-        keeps_updates: bool = False,
-        watch: Callable[[Stored], object] | None = None,
-        has_data: bool = True,
+        keeps_updates: bool,
+        watch: Callable[[Stored], object] | None,
+        has_data: bool,
+        restarts: Sequence[Restart],
     ) -> None:
-        self._log, self._objects, self._arrivals, self._crew, self._watch = log, objects, arrivals, crew, watch
-        self._keeps_updates, self._has_data = keeps_updates, has_data
-        events = log.without_envelopes()
-        started = events[0].event.data
+        super().__init__(objects)
+        self._log, self._objects, self._dataset, self._arrivals, self._crew = log, objects, dataset, arrivals, crew
+        self._keeps_updates, self._watch, self._has_data = keeps_updates, watch, has_data
+        started = log.without_envelopes()[0].event.data
         assert isinstance(started, RunStarted)
         self._started = started
-        self._dataset = dataset
-        self._plan = RunState(started)
-        self._gateway = Runs() if arrivals.is_virtual else None
+        self._restarts, self._crashed = list(restarts), set(AGENTS)
+        """The restarts that are still to come, and the agents that have to read the log before their next decision."""
+        self._dispatcher = RunState(started)
+        self._gateway: Runs | None = None
         """Knows which tasks are over. Without virtual time, no update comes too late."""
-        self._router = RoundRouter(started.config)
-        self._rounds: dict[int, RoundAggregation] = {}
-        """The rounds without a model or failure."""
+        self._aggregator = RunAggregation(started)
         self._updates: dict[int, bytes] = {}
         """Submitted updates that the aggregation still has to add, by sequence."""
         self._waiting_bytes = 0
@@ -129,52 +129,70 @@ class SimulatedRun:
         self._states = _KeptStates(objects, first, keeps_all=keeps_updates)
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
-        self._spec: TaskSpec | None = None
-        """The settings of the present round's tasks."""
         self._evaluations = _Evaluations(started, dataset.classes, objects, crew, keeps_models=keeps_updates)
-        for stored in events:
-            self._apply(stored)
 
     def finish(self) -> RunFinished:
         """Carry out the run from its first round to its end."""
         self._evaluations.begin(0, self._started.base_model)
         self._publish(RoundStarted(run=self._started.run, round=1))
-        while self._plan.finished is None:
-            if not (self._dispatch() or self._aggregate()):
+        return without_waiting(self._run())
+
+    async def _run(self) -> RunFinished:
+        while self._dispatcher.finished is None:
+            while self._crashed:
+                self._start(self._crashed.pop())
+            if not (await self.dispatch(self._dispatcher) or await self._aggregate()):
                 self._wait()
-        self._states.end(self._plan.states.all())
-        return self._plan.finished
+        self._states.end(self._dispatcher.states.all())
+        return self._dispatcher.finished
+
+    def _start(self, agent: Agent) -> None:
+        """Compute the state of an agent from the events and objects."""
+        fold: Callable[[Stored], object]
+        if agent == "dispatcher":
+            self._dispatcher = RunState(self._started)
+            if self._has_data:
+                self._dispatcher.open(self._dataset)
+            else:
+                _populate(self._dispatcher, self._dataset)
+            fold = self._dispatcher.fold
+        elif agent == "aggregator":
+            self._aggregator = RunAggregation(self._started)
+            fold = self._aggregator.fold
+        elif self._arrivals.is_virtual:
+            self._gateway = Runs()
+            fold = partial(self._gateway.fold, dataset=self._dataset)
+        else:
+            return
+        for stored in self._log.without_envelopes():
+            fold(stored)
+        if agent == "aggregator":
+            self._updates = {
+                pending.sequence: self._objects.read(pending.update.update)
+                for aggregation in self._aggregator.rounds.values()
+                if not aggregation.is_over
+                for pending in aggregation.state.counted.values()
+            }
 
     def _publish(self, data: Payload) -> None:
+        """Append an event, and apply it to the state of the dispatcher, the gateway and the aggregator."""
         stored = self._log.append(data)
-        self._apply(stored)
-        if self._watch is not None:
-            self._watch(stored)
-
-    def _apply(self, stored: Stored) -> None:
-        """Apply an event to the state of the dispatcher, the gateway and the aggregator."""
-        self._plan.fold(stored)
+        self._dispatcher.fold(stored)
         if self._gateway is not None:
             self._gateway.fold(stored, self._dataset)
-        self._deliver(stored)
-
-    def _deliver(self, stored: Stored) -> None:
-        """Apply an event to the state of the aggregator."""
-        data = stored.event.data
-        if not isinstance(data, RoundPayload):
-            return
-        if isinstance(data, RoundStarted):
-            self._rounds.setdefault(data.round, RoundAggregation(self._started, data.round))
-        for number, event in self._router.deliveries(stored):
-            if number in self._rounds:
-                self._rounds[number].fold(event)
+        self._aggregator.fold(stored)
+        if self._restarts:
+            self._crashed |= {restart.agent for restart in self._restarts if restart.is_due(stored)}
+            self._restarts = [restart for restart in self._restarts if not restart.is_due(stored)]
+        if self._watch is not None:
+            self._watch(stored)
 
     def _wait(self) -> None:
         """Let the next thing happen that the rules wait for.
 
         An update arrives, the time of a decision comes, or a model has its scores.
         """
-        times = [aggregation.state.next_decision_at() for aggregation in self._rounds.values()]
+        times = [aggregation.state.next_decision_at() for aggregation in self._aggregator.rounds.values()]
         until = min((at for at in times if at), default=None) if self._arrivals.is_virtual else None
         if self._arrivals.is_virtual and self._evaluations.are_waiting:
             # An evaluation takes no virtual time.
@@ -197,36 +215,19 @@ class SimulatedRun:
 
     # The dispatcher
 
-    def _dispatch(self) -> bool:
-        """Carry out the dispatcher's next action, and return whether there was one."""
-        match self._plan.decide():
-            case ReadDataset():
-                if self._has_data:
-                    self._plan.open(self._dataset)
-                else:
-                    _populate(self._plan, self._dataset)
-            case PublishEvent(data):
-                self._publish(data)
-            case PlanRound() as plan:
-                spec = self._spec = task_spec(self._started, plan)
-                ref = self._objects.add(spec.model_dump_json().encode(), "application/json")
-                self._publish(plan.planned(ref, self._log.clock()))
-            case AssignTasks(tasks):
-                for task in tasks:
-                    self._publish(task)
-                self._train(tasks)
-            case _:
-                return False
-        return True
+    def now(self) -> datetime:
+        """Return the time of the log's next event."""
+        return self._log.clock()
 
-    def _train(self, tasks: tuple[TaskAssigned, ...]) -> None:
-        assert self._spec is not None
-        plan = self._rounds[tasks[0].round].required_plan()
-        control = None if self._spec.control is None else self._model(self._spec.control)
-        states = self._states.begin(tasks, self._plan.states.all())
-        shared = RoundInputs(
-            self._spec, self._model(plan.base_model), plan.largest_value, control=control, states=states
-        )
+    async def assign(self, tasks: Sequence[TaskAssigned], cause: Event | None) -> None:
+        """Publish the tasks of a round, and begin to train them."""
+        for task in tasks:
+            self._publish(task)
+        plan = self._aggregator.rounds[tasks[0].round].required_plan()
+        spec = TaskSpec.model_validate_json(self._objects.read(plan.spec))
+        control = None if spec.control is None else self._model(spec.control)
+        states = self._states.begin(tasks, self._dispatcher.states.all())
+        shared = RoundInputs(spec, self._model(plan.base_model), plan.largest_value, control=control, states=states)
         self._arrivals.begin(tasks, shared, self._crew)
 
     def _model(self, ref: Ref) -> Vector:
@@ -249,7 +250,7 @@ class SimulatedRun:
             round=task.round,
             user=task.user,
             base_model=arrival.base_model,
-            update=reference_to(trained.sha256, len(trained.data), UPDATE_TYPE),
+            update=reference_to(trained.sha256, len(trained.data), DEFAULT_TYPE),
             encoding=self._started.config.training.encoding,
             metrics=trained.metrics,
             client=arrival.client,
@@ -280,37 +281,23 @@ class SimulatedRun:
 
     # The aggregator
 
-    @property
-    def _decided_at(self) -> datetime:
-        """The time of the aggregator's next decision. Without devices, it is before any deadline: no task is late."""
-        return self._log.clock() if self._arrivals.is_virtual else datetime.min.replace(tzinfo=UTC)
+    def decides_at(self) -> datetime:
+        """Return the time of the aggregator's next decision. Without devices, it is before any deadline."""
+        return self._log.clock() if self._arrivals.is_virtual else _BEFORE_ALL
 
-    def _aggregate(self) -> bool:
+    async def _aggregate(self) -> bool:
         """Carry out the aggregator's next decision, and return whether there was one."""
-        for number, aggregation in list(self._rounds.items()):
-            for rejection in aggregation.refusals():
-                self._publish(rejection)
-            if aggregation.is_over:
-                del self._rounds[number]
-                continue
-            decision = aggregation.decide(self._decided_at)
-            if decision is not None or self._are_enough:
-                # An invalid update does not count, which can change the decision.
-                self._add_updates(aggregation)
-                decision = aggregation.decide(self._decided_at)
-            if isinstance(decision, MakeModel):
-                decision = self._make_model(aggregation, decision)
-            if isinstance(decision, RoundClosed):
-                # A fixed place in the log, whenever the evaluation ends.
-                while self._evaluations.are_waiting:
-                    self._publish(self._evaluations.next())
-            if isinstance(decision, Payload):
-                self._publish(decision)
+        for number, aggregation in list(self._aggregator.rounds.items()):
+            if await self.aggregate(aggregation):
                 return True
+            if aggregation.is_over:
+                self._aggregator.drop(number)
         return False
 
-    def _add_updates(self, aggregation: RoundAggregation) -> None:
-        """Add the updates that count, and drop those that do not."""
+    async def add_updates(self, aggregation: RoundAggregation) -> bool:
+        """Add the updates that count and drop the others, once there are enough of them or a decision is due."""
+        if aggregation.decide(self.decides_at()) is None and not self._are_enough:
+            return False
         closed, updates = aggregation.state.closed, self._updates
         if self._adds_early:
             # ``wanted`` would look at all updates of the round each time.
@@ -320,38 +307,24 @@ class SimulatedRun:
             new = aggregation.wanted()
             self._updates = {sequence: data for sequence, data in updates.items() if sequence > closed.through}
         else:
-            return
+            return True
         self._waiting_bytes = sum(map(len, self._updates.values()))
-        self._add_all(aggregation, [(pending, updates[pending.sequence]) for pending in new])
+        await self.add_batch(aggregation, [(pending, updates[pending.sequence]) for pending in new])
+        return True
 
-    def _add_all(self, aggregation: RoundAggregation, updates: Sequence[tuple[PendingUpdate, bytes]]) -> None:
-        for pending, error in aggregation.add_all(updates):
-            if isinstance(error, StrategyBrokenError):
-                # The next decision fails the round.
-                return
-            if aggregation.state.closed:
-                raise error
-            self._publish(aggregation.rejection_of(pending, error))
-
-    def _make_model(self, aggregation: RoundAggregation, decision: MakeModel) -> Payload | None:
-        plan = decision.plan
-        before = None if plan.server_state is None else self._objects.read(plan.server_state)
-        try:
-            made = aggregation.made(self._objects.read(plan.base_model), before)
-        except StrategyBrokenError:
-            failure = aggregation.decide(self._decided_at)
-            return failure if isinstance(failure, Payload) else None
-        model, state = plan.base_model, plan.server_state
-        if made is not None:
-            model = self._objects.add(made.model.tobytes(), model.media_type)
-            state = None if made.server_state is None else self._objects.add(made.server_state.tobytes())
-        published = aggregation.published(model, state)
-        if plan.server_state not in (None, state) and not self._keeps_updates:
-            # Only this round needed these vectors.
-            assert plan.server_state is not None
-            self._objects.contents.pop(plan.server_state.sha256, None)
-        self._evaluations.begin(published.round, model)
-        return published
+    async def publish(self, data: Payload, cause: Event | None) -> None:
+        """Publish a decision. The scores of earlier models come before the end of a round."""
+        if isinstance(data, RoundClosed):
+            # A fixed place in the log, whenever the evaluation ends.
+            while self._evaluations.are_waiting:
+                self._publish(self._evaluations.next())
+        elif isinstance(data, ModelPublished):
+            before = self._aggregator.rounds[data.round].required_plan().server_state
+            if before is not None and before != data.server_state and not self._keeps_updates:
+                # Only this round needed these vectors.
+                self._objects.contents.pop(before.sha256, None)
+            self._evaluations.begin(data.round, data.model)
+        self._publish(data)
 
 
 class _Evaluations:
@@ -477,48 +450,3 @@ def _populate(state: RunState, dataset: RunDataset) -> None:
     state.labelled = _EqualUsers(
         ImagesLabelled(run=state.run, user=only.user, shard=only.shard, labels=labels, provider="truth")
     )
-
-
-class RestartedRun(SimulatedRun):
-    """A simulated run whose agents restart after certain events. It has to keep the updates."""
-
-    def __init__(self, restarts: Sequence[Restart], *arguments: Any, **options: Any) -> None:
-        self._coming, self._due = list(restarts), list[Restart]()
-        super().__init__(*arguments, **options)
-
-    def _apply(self, stored: Stored) -> None:
-        super()._apply(stored)
-        if not self._coming:
-            return
-        due = [restart for restart in self._coming if restart.is_due(stored)]
-        self._coming = [restart for restart in self._coming if restart not in due]
-        self._due += due
-
-    def _dispatch(self) -> bool:
-        for restart in self._due:
-            self._restart(restart.agent)
-        self._due = []
-        return super()._dispatch()
-
-    def _restart(self, agent: Agent) -> None:
-        """Forget the state of an agent, and compute it again from the events and objects."""
-        match agent:
-            case "dispatcher":
-                self._plan = RunState(self._started)
-                for stored in self._log:
-                    self._plan.fold(stored)
-            case "gateway":
-                if self._gateway is not None:
-                    self._gateway = Runs()
-                    for stored in self._log:
-                        self._gateway.fold(stored, self._dataset)
-            case "aggregator":
-                self._router, self._rounds = RoundRouter(self._started.config), {}
-                for stored in self._log:
-                    self._deliver(stored)
-                self._updates = {
-                    pending.sequence: self._objects.read(pending.update.update)
-                    for aggregation in self._rounds.values()
-                    if not aggregation.is_over
-                    for pending in aggregation.state.counted.values()
-                }

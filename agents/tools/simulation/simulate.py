@@ -34,7 +34,7 @@ from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainU
 from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
 from fedbus.agents.tools.simulation.learner import CrowdLearner, EngineLearner, RunData
-from fedbus.agents.tools.simulation.run import Restart, RestartedRun
+from fedbus.agents.tools.simulation.run import Restart, SimulatedRun
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
@@ -147,8 +147,7 @@ def simulate(
     else:
         learner = CrowdLearner(data) if options.together else EngineLearner(data)
     with Elastic(learner, options.workers or available_cores()) as crew:
-        simulation = RestartedRun(
-            options.restarts,
+        simulation = SimulatedRun(
             log,
             objects,
             dataset,
@@ -157,6 +156,7 @@ def simulate(
             keeps_updates=options.keeps_updates,
             watch=options.watch,
             has_data=not options.own_data,
+            restarts=options.restarts,
         )
         return SimulatedBus(started, simulation.finish(), bus)
 

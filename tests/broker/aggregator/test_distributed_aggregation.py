@@ -12,7 +12,6 @@ import pytest_asyncio
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted
 from fedbus.agents.runtime.crash_points import AGGREGATOR, SHARING
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.event_log_checks import rounds_of
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
@@ -20,6 +19,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import needed
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
 from tests.broker.aggregator.at_work import aggregators, plan, put_updates, start, submit_all, until_model
+from tests.builders import model_digest, rounds_of
 from tests.small_data import sources
 
 ALWAYS = {"FEDBUS_AGGREGATOR_SPLIT_MB": "0"}
@@ -49,7 +49,7 @@ async def check(bus: Bus, published: ModelPublished) -> None:
     assert len(aggregation.wanted()) == published.updates == USERS
     for pending in aggregation.wanted():
         aggregation.add(pending, await bus.objects.get(pending.update.update))
-    model, _ = aggregation.digests(await bus.objects.get(published.parent), None)
+    model = model_digest(aggregation, await bus.objects.get(published.parent))
     assert published.model.sha256 == model
 
 

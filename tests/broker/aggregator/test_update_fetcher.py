@@ -9,11 +9,11 @@ import pytest
 from fedbus.agents.aggregator.update_fetcher import (
     MAX_BATCH_BYTES,
     MAX_BATCH_UPDATES,
-    FetchedUpdate,
     batches,
     fetch_in_order,
 )
 from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.runtime.driver import FetchedUpdate
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref

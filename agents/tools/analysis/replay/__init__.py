@@ -6,30 +6,29 @@ but needs only the recording with the run's events and objects, and no broker, b
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from typing import Protocol
+from collections.abc import Callable, Collection, Sequence
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RunStarted
+from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import create_strategy
-from fedbus.agents.tools.analysis.event_log_checks import LOST
-from fedbus.agents.tools.analysis.replay.aggregator import AggregatorReplay
-from fedbus.agents.tools.analysis.replay.dispatcher import DispatcherReplay
-from fedbus.agents.tools.analysis.replay.evaluator import EvaluatorReplay, HeldOut
-from fedbus.agents.tools.analysis.replay.gateway import GatewayReplay
-from fedbus.agents.tools.analysis.replay.labeller import LabellerReplay
-from fedbus.agents.tools.analysis.replay.outcome import ROLES, Difference, Objects, Replay, Role, find_object
-from fedbus.bus.errors import MalformedRecordingError, ObjectMissingError
+from fedbus.agents.tools.analysis.replay.outcome import (
+    ROLES,
+    Difference,
+    Objects,
+    Replay,
+    Role,
+    find_object,
+    recorded_start,
+)
+from fedbus.agents.tools.analysis.replay.rounds import LOST, AggregatorReplay, DispatcherReplay
+from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay, HeldOut, LabellerReplay
+from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 
 __all__ = ["ROLES", "Difference", "HeldOut", "Replay", "Role", "find_object", "replay_run"]
-
-
-class _RoleReplay(Protocol):
-    def check(self, stored: Stored, outcome: Replay) -> None: ...
 
 
 def _needs_strategy(stored: Stored) -> bool:
@@ -67,9 +66,7 @@ def replay_run(
         UnknownStrategyError: the run's aggregation strategy is not installed.
         StrategySettingsError: the installed strategy rejects the run's settings.
     """
-    started = next((stored.event.data for stored in events if isinstance(stored.event.data, RunStarted)), None)
-    if not isinstance(started, RunStarted):
-        raise ObjectMissingError("the recording has no run.started event")
+    started = recorded_start(events)
     if {"dispatcher", "aggregator"} & set(roles) and any(map(_needs_strategy, events)):
         create_strategy(started.config.strategy, started.config.strategy_settings)
     try:
@@ -78,16 +75,16 @@ def replay_run(
         raise MalformedRecordingError(
             f"the run's dataset is malformed: {describe_error(error)}", hint="record the run again"
         ) from None
-    replays: dict[Role, _RoleReplay] = {
-        "labeller": LabellerReplay(started, dataset, objects),
-        "dispatcher": DispatcherReplay(started, objects),
-        "gateway": GatewayReplay(started, dataset, objects, has_updates=has_updates),
-        "aggregator": AggregatorReplay(started, objects, has_updates=has_updates),
-        "evaluator": EvaluatorReplay(started, dataset, objects, held_out),
+    checks: dict[Role, Callable[[Stored, Replay], object]] = {
+        "labeller": LabellerReplay(started, dataset, objects).check,
+        "dispatcher": DispatcherReplay(started, objects).check,
+        "gateway": GatewayReplay(dataset, objects, has_updates=has_updates).check,
+        "aggregator": AggregatorReplay(started, objects, has_updates=has_updates).check,
+        "evaluator": EvaluatorReplay(started, dataset, objects, held_out).check,
     }
     outcome = Replay(started.run)
     for stored in events:
-        for role in ROLES:
+        for role, check in checks.items():
             if role in roles:
-                replays[role].check(stored, outcome)
+                check(stored, outcome)
     return outcome

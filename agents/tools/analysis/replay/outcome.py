@@ -1,16 +1,18 @@
-"""The result of a replay: what was checked, and every difference from the recording."""
+"""The result of a replay, with every difference from the recording, and access to the recorded start and objects."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal, get_args
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
+from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 
@@ -65,12 +67,33 @@ class Replay:
 
     def differ(self, sequence: int, role: Role, what: str, recorded: object, replayed: object) -> None:
         """Add a difference."""
-        self.differences.append(Difference(sequence, role, what, brief(recorded), brief(replayed)))
+        self.differences.append(Difference(sequence, role, what, _brief(recorded), _brief(replayed)))
 
     def compare(self, sequence: int, role: Role, what: str, recorded: object, replayed: object) -> None:
         """Add a difference if the two values are not equal."""
         if recorded != replayed:
             self.differ(sequence, role, what, recorded, replayed)
+
+    def expect(self, stored: Stored, role: Role, what: str, replayed: object) -> None:
+        """Count a replayed event, and add a difference if it is not the recorded one."""
+        self.checked[role] += 1
+        self.compare(stored.sequence, role, what, stored.event.data, replayed)
+
+
+def first_start(events: Iterable[Stored]) -> RunStarted | None:
+    """Return the ``run.started`` among the events of a run, or None."""
+    return next((stored.event.data for stored in events if isinstance(stored.event.data, RunStarted)), None)
+
+
+def recorded_start(events: Iterable[Stored]) -> RunStarted:
+    """Return the ``run.started`` among the events of a recording.
+
+    Raises:
+        ObjectMissingError: there is none.
+    """
+    if (started := first_start(events)) is None:
+        raise ObjectMissingError("the recording has no run.started event")
+    return started
 
 
 def find_object(objects: Objects, ref: Ref) -> bytes:
@@ -97,7 +120,7 @@ def parameters_of(objects: Objects, ref: Ref) -> NDArray[np.float32]:
     return np.frombuffer(data, "<f4").astype(np.float32)
 
 
-def brief(value: object) -> str:
+def _brief(value: object) -> str:
     """Format a recorded or replayed value as one line."""
     if isinstance(value, Payload):
         return f"{value.TYPE} {value.model_dump_json(exclude={'run', 'round'})}"

@@ -7,7 +7,6 @@ import pytest
 from fedbus.agents.core.rounds.plan import (
     AssignTasks,
     PlanRound,
-    PublishEvent,
     ReadDataset,
     RunState,
     learning_rate_of,
@@ -112,8 +111,7 @@ def test_a_user_whose_images_were_all_dropped_gets_no_task() -> None:
 def test_a_round_without_any_usable_user_fails() -> None:
     run = Run().fold(RoundStarted(run=RUN, round=1), *(labelled(user, (None, None)) for user in USERS))
     intent = run.state.decide()
-    assert isinstance(intent, PublishEvent)
-    assert isinstance(intent.data, RoundFailed)
+    assert isinstance(intent, RoundFailed)
 
 
 def test_after_a_crash_only_the_missing_tasks_are_assigned() -> None:
@@ -137,9 +135,8 @@ def test_task_seeds_depend_on_user_and_round() -> None:
 def test_the_next_round_starts_from_the_new_model() -> None:
     run = Run().fold(*map(labelled, USERS), *done(1))
     intent = run.state.decide()
-    assert isinstance(intent, PublishEvent)
-    assert intent.data == RoundStarted(run=RUN, round=2)
-    plan = run.fold(intent.data).state.decide()
+    assert intent == RoundStarted(run=RUN, round=2)
+    plan = run.fold(intent).state.decide()
     assert isinstance(plan, PlanRound)
     assert plan.base_model == NEW_MODEL
 
@@ -171,34 +168,30 @@ def test_a_run_completes_with_a_reason_if_its_last_evaluation_failed() -> None:
     run = Run(rounds=1).fold(*map(labelled, USERS), *done(1), lost.model_copy(update={"round": 0}))
     assert run.state.decide() is None
     intent = run.fold(lost).state.decide()
-    assert isinstance(intent, PublishEvent)
-    assert isinstance(intent.data, RunFinished)
-    assert (intent.data.status, intent.data.rounds, intent.data.final_model) == ("completed", 1, NEW_MODEL)
-    assert intent.data.reason == "the model of round 1 has no evaluation: no held-out images"
+    assert isinstance(intent, RunFinished)
+    assert (intent.status, intent.rounds, intent.final_model) == ("completed", 1, NEW_MODEL)
+    assert intent.reason == "the model of round 1 has no evaluation: no held-out images"
     scored = run.fold(evaluated(1)).state.decide()
-    assert isinstance(scored, PublishEvent)
-    assert isinstance(scored.data, RunFinished)
-    assert scored.data.reason == ""
-    assert run.fold(scored.data).state.decide() is None
+    assert isinstance(scored, RunFinished)
+    assert scored.reason == ""
+    assert run.fold(scored).state.decide() is None
 
 
 def test_a_run_completes_when_its_last_model_is_evaluated() -> None:
     run = Run(rounds=1).fold(*map(labelled, USERS), *done(1))
     assert run.state.decide() is None
     intent = run.fold(evaluated(1)).state.decide()
-    assert isinstance(intent, PublishEvent)
-    assert isinstance(intent.data, RunFinished)
-    assert (intent.data.status, intent.data.rounds, intent.data.final_model) == ("completed", 1, NEW_MODEL)
-    assert run.fold(intent.data).state.decide() is None
+    assert isinstance(intent, RunFinished)
+    assert (intent.status, intent.rounds, intent.final_model) == ("completed", 1, NEW_MODEL)
+    assert run.fold(intent).state.decide() is None
 
 
 def test_a_failed_round_fails_the_run() -> None:
     run = Run().fold(RoundStarted(run=RUN, round=1), RoundFailed(run=RUN, round=1, reason="too few"))
     intent = run.state.decide()
-    assert isinstance(intent, PublishEvent)
-    assert isinstance(intent.data, RunFinished)
-    assert intent.data.status == "failed"
-    assert "too few" in intent.data.reason
+    assert isinstance(intent, RunFinished)
+    assert intent.status == "failed"
+    assert "too few" in intent.reason
 
 
 def test_the_selected_users_are_reproducible_and_differ_between_rounds() -> None:
@@ -272,10 +265,9 @@ def test_a_run_with_invalid_dataset_or_settings_fails_with_the_reason(
     state = RunState(run_started(config(users=2).model_copy(update=changes)))
     state.open(dataset)
     intent = state.decide()
-    assert isinstance(intent, PublishEvent)
-    assert isinstance(intent.data, RunFinished)
-    assert (intent.data.status, intent.data.rounds) == ("failed", 0)
-    assert reason in intent.data.reason
+    assert isinstance(intent, RunFinished)
+    assert (intent.status, intent.rounds) == ("failed", 0)
+    assert reason in intent.reason
 
 
 def test_the_spec_combines_config_and_plan() -> None:

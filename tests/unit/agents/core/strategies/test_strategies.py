@@ -25,7 +25,10 @@ from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.median import median_of_sorted
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import LocalWork, Step
+from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.tools.analysis.replay.rounds import DryRun
 from fedbus.bus.errors import ObjectCorruptError
+from fedbus.bus.memory.objects import MemoryObjects
 from tests.builders import (
     ANY_REF,
     Stream,
@@ -145,7 +148,11 @@ def test_a_round_whose_updates_have_no_weight_leaves_model_and_state_as_they_are
     updates = [(np.ones(SIZE, np.float32), 0)] * 2
     aggregation, parent, before = round_of(settings_for(strategy), updates, kept=kept)
     assert aggregation.made(parent, before) is None
-    assert aggregation.digests(parent, before) == (ref_of(parent).sha256, ref_of(kept).sha256 if kept else None)
+    driver = DryRun(MemoryObjects({ref_of(data).sha256: data for data in (parent, kept)}))
+    closed = without_waiting(driver.last_event(aggregation))
+    aggregation.fold(Stream().add(closed))
+    published = without_waiting(driver.last_event(aggregation))
+    assert (published.model, published.server_state) == (ref_of(parent), ref_of(kept) if kept else None)
 
 
 @given(updates=UPDATES)

@@ -56,7 +56,9 @@ def test_the_bits_depend_on_neither_order_nor_blocks_nor_machine(monkeypatch):
     updates = random_updates(4)
     first = combined(updates, server_learning_rate=0.45)
     monkeypatch.setattr(accumulators, "BLOCK_BYTES", 400)
-    assert combined(updates, order=[2, 0, 3, 1], server_learning_rate=0.45).digests() == first.digests()
+    second = combined(updates, order=[2, 0, 3, 1], server_learning_rate=0.45)
+    assert second.model.tobytes() == first.model.tobytes()
+    assert second.server_state.tobytes() == first.server_state.tobytes()
     assert hashlib.sha256(first.model).hexdigest()[:16] == "ae2f5aa3f4a5bb79"
 
 

@@ -1,4 +1,4 @@
-"""The check of the event log finds every kind of inconsistency, and none in a valid run."""
+"""``fedbus verify`` finds every kind of inconsistency in an event log, and none in a valid run."""
 
 from __future__ import annotations
 
@@ -26,15 +26,8 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import TaskSpec
-from fedbus.agents.tools.analysis.event_log_checks import (
-    check_decisions,
-    check_events,
-    check_metrics,
-    check_model,
-    check_sequence,
-    rounds_of,
-)
-from fedbus.agents.tools.analysis.replay.aggregator import recomputed_digests
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.tools.analysis.verify import check_sequence
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import (
@@ -48,9 +41,11 @@ from tests.builders import (
     labelled,
     planned,
     publish,
+    ref_of,
     run_started,
     submitted,
 )
+from tests.verified import problems_of
 
 USERS = ("u0", "u1", "u2")
 SPEC = TaskSpec(
@@ -66,15 +61,23 @@ SPEC = TaskSpec(
 )
 
 
-def valid_run() -> tuple[list[Stored], dict[str, bytes]]:
+SPEC_JSON = SPEC.model_dump_json().encode()
+SHARDS = tuple(UserShard(user=user, shard=ANY_REF) for user in USERS)
+DATASET = RunDataset(classes=("a", "b", "c"), users=SHARDS, held_out=ANY_REF).model_dump_json().encode()
+
+
+def valid_run(**training: object) -> tuple[list[Stored], dict[str, bytes]]:
     """Return the events and objects of a run with one round. Two updates count, and a third is late."""
-    objects = {BASE_REF.sha256: BASE.tobytes()}
-    started = run_started(config(users=3))
+    objects = {ref_of(data).sha256: data for data in (BASE.tobytes(), SPEC_JSON, DATASET)}
+    settings = config(users=3)
+    settings = settings.model_copy(update={"training": settings.training.model_copy(update=training)})
+    started = run_started(settings).model_copy(update={"dataset": ref_of(DATASET)})
+    plan = planned(3, 2).model_copy(update={"spec": ref_of(SPEC_JSON)})
     stream, aggregation = Stream(), RoundAggregation(started, 1)
     stream.add(started)
     for user in USERS:
         stream.add(labelled(user))
-    for data in (RoundStarted(run=RUN, round=1), planned(3, 2), *map(assigned, USERS)):
+    for data in (RoundStarted(run=RUN, round=1), plan, *map(assigned, USERS)):
         aggregation.fold(stream.add(data))
     for index, user in enumerate(("u0", "u1")):
         aggregation.fold(stream.add(submitted(user, np.full(4, index, np.float32), objects=objects), after_s=1))
@@ -108,9 +111,12 @@ def without(events: list[Stored], kind: type[Payload]) -> list[Stored]:
     return [stored for stored in events if not isinstance(stored.event.data, kind)]
 
 
+def codes(events: list[Stored], objects: dict[str, bytes]) -> list[str]:
+    return [problem.code for problem in problems_of(events, objects)]
+
+
 def test_a_valid_run_has_no_problems() -> None:
-    events, _ = valid_run()
-    assert check_events(events) == []
+    assert problems_of(*valid_run()) == []
 
 
 @pytest.mark.parametrize(
@@ -138,8 +144,8 @@ def test_a_valid_run_has_no_problems() -> None:
 def test_each_inconsistency_in_the_event_log_is_found(
     corrupt: Callable[[list[Stored]], list[Stored]], code: str
 ) -> None:
-    events, _ = valid_run()
-    assert code in {problem.code for problem in check_events(corrupt(events))}
+    events, objects = valid_run()
+    assert code in codes(corrupt(events), objects)
 
 
 def failed_run(code: str, *kept: type[Payload]) -> list[Stored]:
@@ -169,9 +175,8 @@ UPDATES = (RoundStarted, RoundPlanned, TaskAssigned, UpdateSubmitted)
 def test_a_failure_whose_code_contradicts_the_events_is_found(
     code: str, kept: tuple[type[Payload], ...], plausible: bool
 ) -> None:
-    problems = check_events(failed_run(code, *kept))
-    codes = [problem.code for problem in problems if problem.code != "unsaid_refusal"]
-    assert codes == ([] if plausible else ["failure"])
+    found = codes(failed_run(code, *kept), valid_run()[1])
+    assert [one for one in found if one != "unsaid_refusal"] == ([] if plausible else ["failure"])
 
 
 def test_a_gap_in_the_stream_is_found() -> None:
@@ -181,21 +186,17 @@ def test_a_gap_in_the_stream_is_found() -> None:
 
 def test_a_model_that_is_not_the_aggregate_of_the_updates_is_found() -> None:
     events, objects = valid_run()
-    started = events[0].event.data
-    assert isinstance(started, RunStarted)
-    aggregation = rounds_of(started, events)[1]
-    model, state = recomputed_digests(aggregation, objects)
-    assert check_model(aggregation, model, state) == []
-    assert [problem.code for problem in check_model(aggregation, ANY_REF.sha256, None)] == ["aggregate"]
-    assert [problem.code for problem in check_model(aggregation, model, ANY_REF.sha256)] == ["server_state"]
+    events = without(without(events, ModelEvaluated), RunFinished)
+    assert codes(events, objects) == []
+    assert codes(changed(events, ModelPublished, model=BASE_REF), objects) == ["aggregate"]
+    assert codes(changed(events, ModelPublished, server_state=BASE_REF), objects) == ["server_state"]
 
 
-def test_a_round_without_a_task_spec_is_found() -> None:
-    events, _ = valid_run()
-    started = events[0].event.data
-    assert isinstance(started, RunStarted)
-    assert check_decisions(events, {1: SPEC}, rounds_of(started, events)) == []
-    assert {problem.code for problem in check_decisions(events, {}, rounds_of(started, events))} == {"decision"}
+@pytest.mark.parametrize("document", [SPEC_JSON, DATASET], ids=["spec", "dataset"])
+def test_a_missing_task_spec_or_dataset_is_found(document: bytes) -> None:
+    events, objects = valid_run()
+    del objects[ref_of(document).sha256]
+    assert codes(events, objects) == ["object"]
 
 
 @pytest.mark.parametrize(
@@ -203,13 +204,40 @@ def test_a_round_without_a_task_spec_is_found() -> None:
     [{"predictions": (0,)}, {"examples": 1}, {"mismatched_images": 1}, {"trained_images": 13}, {"predictions": (1, 2)}],
 )
 def test_metrics_that_contradict_the_task_are_found(changes: dict[str, object]) -> None:
-    metrics = submitted("u0").metrics
-    assert check_metrics(assigned("u0"), SPEC, metrics) is None
-    assert check_metrics(assigned("u0"), SPEC, metrics.model_copy(update=changes)) is not None
+    events, objects = valid_run()
+    metrics = submitted("u0").metrics.model_copy(update=changes)
+    assert "decision" in codes(changed(events, UpdateSubmitted, metrics=metrics), objects)
 
 
 def test_less_training_is_only_right_with_a_time_limit() -> None:
-    metrics = submitted("u0").metrics
-    spec = SPEC.model_copy(update={"epochs": 2})
-    assert check_metrics(assigned("u0"), spec, metrics) is not None
-    assert check_metrics(assigned("u0"), spec.model_copy(update={"time_limit_s": 5.0}), metrics) is None
+    assert set(codes(*valid_run(epochs=2))) == {"decision"}
+    assert codes(*valid_run(epochs=2, time_limit_s=5.0)) == []
+
+
+@pytest.mark.parametrize(
+    ("before", "other"),
+    [
+        (RoundPlanned, RunFinished(run=RUN, status="cancelled", rounds=0)),
+        (RoundStarted, RunFinished(run=RUN, status="failed", reason="labelling: no key", rounds=0)),
+        (TaskAssigned, RoundFailed(run=RUN, round=1, reason="0 of 3 updates were accepted, 2 are needed")),
+        (RoundClosed, RoundFailed(run=RUN, round=1, reason="1 of 3 updates were accepted, 2 are needed")),
+        (RoundClosed, RoundStarted(run=RUN, round=2)),
+    ],
+)
+def test_an_event_that_overtakes_a_decision_is_no_problem(before: type[Payload], other: Payload) -> None:
+    events, objects = valid_run()
+    payloads = [stored.event.data for stored in events]
+    index = next(i for i, data in enumerate(payloads) if isinstance(data, before))
+    stream = Stream(events[:index], events[index].time)
+    stream.add(other)
+    stream.add(payloads[index])
+    assert problems_of(stream.events, objects) == []
+
+
+def test_a_run_is_replayed_without_its_strategy() -> None:
+    events, objects = valid_run()
+    started = events[0].event.data
+    events = changed(events, RunStarted, config=started.config.model_copy(update={"strategy": "mine:Strategy"}))
+    (problem,) = problems_of(changed(events, ModelPublished, strategy="mine:Strategy"), objects)
+    assert problem.what.startswith("round 1: its model cannot be recomputed: ")
+    assert "mine:Strategy" in problem.what

@@ -16,7 +16,6 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_file import objects_of
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.tables import table_of
 from fedbus.agents.tools.simulation.custom_training import UserTask
@@ -25,6 +24,7 @@ from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOpti
 from fedbus.data.user_dataset import decode_examples
 from tests.builders import config as run_config
 from tests.small_data import sources
+from tests.verified import problems_of
 
 
 def shifted(parameters: Vector, task: UserTask) -> Vector:
@@ -45,7 +45,7 @@ def test_an_attacked_run_replays_without_a_difference(kind: AttackKind) -> None:
     events = list(run.bus.log)
     assert run.finished.status == "completed"
     assert len(run.started.attackers) == 1
-    assert check_events(events) == []
+    assert problems_of(events, run.bus.objects.contents) == []
     assert replay_run(events, run.bus.objects.contents).differences == []
 
 

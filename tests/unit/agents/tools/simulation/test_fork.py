@@ -15,12 +15,12 @@ from fedbus.agents.runtime.run_control.data_models import read_run_with_model
 from fedbus.agents.runtime.run_control.from_run import fork_of, stored_sources, successor_of
 from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, merge_settings, run_of
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.event_log_checks import check_events
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete, simulate
 from tests.small_data import sources
+from tests.verified import problems_of
 
 OPTIONS = SimulationOptions(workers=1, keeps_updates=True)
 SMALL: Mapping[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 3}
@@ -63,7 +63,7 @@ def test_a_fork_repeats_the_rest_of_the_run(settings: dict[str, Any], tmp_path: 
     assert models(twice) == models(run)[2:]
     for fork in (once, twice):
         events = list(fork.bus.log)
-        assert check_events(events) == []
+        assert problems_of(events, fork.bus.objects.contents) == []
         assert replay_run(events, fork.bus.objects.contents).differences == []
 
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.schemas.events import TaskAssigned, UpdateSubmitted
-from fedbus.agents.core.schemas.run_config import TaskSpec
-from fedbus.agents.tools.analysis.event_log_checks import check_metrics
+from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.simulation.devices import FleetSpec, SimulatedFleet
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from tests.builders import config as run_config
 from tests.small_data import sources
+from tests.verified import problems_of
 
 
 @pytest.mark.parametrize(
@@ -30,13 +29,9 @@ def test_a_slow_device_uploads_the_steps_that_it_has_trained(
     options = SimulationOptions(workers=1, devices=fleet, keeps_updates=True, together=together)
     run = simulate("limited", config, sources(), options)
     events = [stored.event.data for stored in run.bus.log]
-    tasks = {data.user: data for data in events if isinstance(data, TaskAssigned)}
     updates = [data for data in events if isinstance(data, UpdateSubmitted)]
     assert [data.metrics.trained_images for data in updates] == [trained] * 2
-    for data in updates:
-        task = tasks[data.user]
-        spec = TaskSpec.model_validate_json(run.bus.objects.read(task.spec))
-        assert check_metrics(task, spec, data.metrics) is None
+    assert problems_of(run.bus.log, run.bus.objects.contents) == []
     replayed = replay_run(list(run.bus.log), run.bus.objects.contents)
     assert replayed.differences == []
     assert run.finished.final_model is not None

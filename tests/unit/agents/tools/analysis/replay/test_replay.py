@@ -29,7 +29,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.strategies.registry import StrategyNotAllowedError, UnknownStrategyError
 from fedbus.agents.tools.analysis.replay import Replay, replay_run
-from fedbus.agents.tools.analysis.replay.aggregator import AggregatorReplay
+from fedbus.agents.tools.analysis.replay.rounds import AggregatorReplay
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import (

@@ -1,0 +1,267 @@
+"""Carry out the decisions of the rules: read objects, add updates, store models and publish events.
+
+The rules in ``fedbus.agents.core.rounds`` decide without I/O. Live agents, simulations, replays and ``fedbus verify``
+all carry out these decisions with a subclass of ``Driver``, which supplies the events' destination and the clock. A new
+decision that is only an event needs no change here.
+
+The methods are coroutines, because live agents wait for the broker. With objects in memory they never wait, and
+``without_waiting`` runs them without an event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+from uuid import uuid4
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.learning.encodings import Buffer
+from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
+from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, ReadDataset, RunState, task_spec
+from fedbus.agents.core.rounds.server_update import NewArray, in_memory
+from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
+from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.strategies.strategy import StrategyBrokenError
+from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
+from fedbus.bus.interface import DEFAULT_TYPE, Objects
+from fedbus.bus.objects.reader import SMALL
+from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.schemas.envelope import Event
+from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
+
+T = TypeVar("T")
+LOST_OBJECT = (ObjectMissingError, ObjectCorruptError)
+"""The errors of an object that cannot be read, however often one tries."""
+
+
+class FetchedUpdate(NamedTuple):
+    """An update with its bytes, or with the error if they are missing or corrupt."""
+
+    pending: PendingUpdate
+    data: Buffer | FedbusError
+
+
+class Driver(ABC):
+    """Carries out the decisions of the dispatcher (``dispatch``) and of the aggregator (``aggregate``).
+
+    The caller applies each published event to the rules' state before the next decision.
+
+    Args:
+        uses_broker: whether the objects are in a broker. The driver then computes in threads, so that the connection
+            stays alive, and keeps large arrays in temporary files.
+    """
+
+    def __init__(self, objects: Objects, *, uses_broker: bool = False) -> None:
+        self.objects = objects
+        self._uses_broker = uses_broker
+
+    # What differs between live agents, simulations and replays
+
+    @abstractmethod
+    def now(self) -> datetime:
+        """Return the time from which the deadline of a new round is counted."""
+
+    def decides_at(self) -> datetime:
+        """Return the time that the aggregator compares with deadlines."""
+        return self.now()
+
+    @abstractmethod
+    async def publish(self, data: Payload, cause: Event | None) -> None:
+        """Publish an event. ``cause`` is the event that it reacts to."""
+
+    async def assign(self, tasks: Sequence[TaskAssigned], cause: Event | None) -> None:
+        """Publish the tasks of a round."""
+        for task in tasks:
+            await self.publish(task, cause)
+
+    async def add_updates(self, aggregation: RoundAggregation) -> bool:
+        """Add the updates that count to a round. Return False to postpone the decision on the round.
+
+        By default, they are read one by one, so that memory does not grow with their number.
+        """
+        for pending in aggregation.wanted():
+            async with contextlib.AsyncExitStack() as files:
+                if not await self.add_batch(aggregation, [await fetch_update(self.objects, pending, files)]):
+                    break
+        return True
+
+    async def store_spec(self, spec: TaskSpec) -> Ref:
+        """Store the settings of a round's tasks.
+
+        Raises:
+            ObjectMissingError, ObjectCorruptError: a subclass has found that the round's base model is lost.
+        """
+        return await self.objects.put(spec.model_dump_json().encode(), media_type="application/json")
+
+    async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
+        """Store a model or a server state."""
+        if not isinstance(values, np.memmap):
+            return await self.objects.put(values.data, media_type=media_type)
+        assert values.filename is not None
+        # No flush is needed: reading the file returns what was written to its mapping.
+        return await self.objects.put_file(Path(values.filename), media_type)
+
+    def reached(self, point: str) -> None:  # noqa: B027
+        """Note that the driver has reached a crash point, at which a test can kill a live agent."""
+
+    def report(self, aggregation: RoundAggregation, error: FedbusError) -> None:  # noqa: B027
+        """Note the error because of which a round fails."""
+
+    # The dispatcher
+
+    async def dispatch(self, state: RunState, cause: Event | None = None) -> bool:
+        """Carry out the dispatcher's next action in a run, and return whether there was one."""
+        action = state.decide()
+        if isinstance(action, ReadDataset):
+            try:
+                state.open(await self.objects.get(action.dataset))
+            except LOST_OBJECT as error:
+                state.problem = f"dataset: {error}"
+            action = state.decide()
+        match action:
+            case None:
+                return False
+            case Payload():
+                await self.publish(action, cause)
+            case AssignTasks(tasks):
+                await self.assign(tasks, cause)
+            case PlanRound():
+                await self.publish(await self._plan(state, action), cause)
+        return True
+
+    async def _plan(self, state: RunState, plan: PlanRound) -> Payload:
+        """Store the settings of a round's tasks. Return the round's plan, or its failure if the base model is lost."""
+        self.reached("dispatcher.planning")
+        try:
+            spec = await self.store_spec(task_spec(state.started, plan))
+        except LOST_OBJECT as error:
+            return plan.failed(f"its base model: {error}")
+        self.reached("dispatcher.spec_put")
+        return plan.planned(spec, self.now())
+
+    # The aggregator
+
+    async def aggregate(self, aggregation: RoundAggregation, cause: Event | None = None) -> bool:
+        """Publish a round's rejections, and carry out the next decision on it. Return whether there was one.
+
+        Raises:
+            FedbusError: an accepted update of a closed round is invalid, or the broker does not answer.
+        """
+        for rejection in aggregation.refusals():
+            await self.publish(rejection, cause)
+        if aggregation.is_over:
+            aggregation.release()
+            return False
+        if not await self.add_updates(aggregation):
+            return False
+        decision = aggregation.decide(self.decides_at())
+        if isinstance(decision, MakeModel):
+            if (published := await self._make_model(aggregation)) is not None:
+                await self.publish(published, cause)
+                return True
+            decision = aggregation.decide(self.decides_at())
+            self.reached("aggregator.failing")
+        if not isinstance(decision, Payload):
+            return False
+        self.reached("aggregator.closing")
+        await self.publish(decision, cause)
+        return True
+
+    async def add_batch(
+        self, aggregation: RoundAggregation, batch: Sequence[tuple[PendingUpdate, Buffer | FedbusError]]
+    ) -> bool:
+        """Add updates, and reject those with missing or invalid bytes. Return False if the round has to fail."""
+        errors = {pending.sequence: data for pending, data in batch if isinstance(data, FedbusError)}
+        readable = [(pending, data) for pending, data in batch if not isinstance(data, FedbusError)]
+        errors |= {pending.sequence: error for pending, error in await self._compute(aggregation.add_all, readable)}
+        for pending, _ in batch:
+            if (error := errors.get(pending.sequence)) is None:
+                self.reached("aggregator.added")
+            elif aggregation.state.closed is None and not isinstance(error, StrategyBrokenError):
+                await self.publish(aggregation.rejection_of(pending, error), None)
+            elif isinstance(error, (StrategyBrokenError, *LOST_OBJECT)):
+                # The accepted updates of a closed round are final, so there is no model without this one.
+                self._fail(aggregation, error)
+                return False
+            else:
+                raise error
+        return True
+
+    async def _make_model(self, aggregation: RoundAggregation) -> ModelPublished | None:
+        """Compute and store a round's model. Return None if the strategy fails, or an object is lost.
+
+        If no update has a weight above 0, the base model and the earlier server state are published again.
+        """
+        plan = aggregation.required_plan()
+        model, state = plan.base_model, plan.server_state
+        with _mapped_arrays() if self._uses_broker else contextlib.nullcontext(in_memory) as new:
+            try:
+                async with contextlib.AsyncExitStack() as files:
+                    parent = await files.enter_async_context(self.objects.local(model))
+                    before = None if state is None else await files.enter_async_context(self.objects.local(state))
+                    made = await self._compute(aggregation.made, parent, before, new)
+            except (StrategyBrokenError, *LOST_OBJECT) as error:
+                self._fail(aggregation, error)
+                return None
+            if made is not None:
+                model = await self.store_array(made.model, model.media_type)
+                self.reached("aggregator.model_put")
+                state = None if made.server_state is None else await self.store_array(made.server_state, DEFAULT_TYPE)
+        self.reached("aggregator.state_put")
+        return aggregation.published(model, state)
+
+    def _fail(
+        self, aggregation: RoundAggregation, error: StrategyBrokenError | ObjectMissingError | ObjectCorruptError
+    ) -> None:
+        self.report(aggregation, error)
+        aggregation.fail(error)
+
+    async def _compute(self, function: Callable[..., T], *arguments: object) -> T:
+        return await asyncio.to_thread(function, *arguments) if self._uses_broker else function(*arguments)
+
+
+async def fetch_update(objects: Objects, pending: PendingUpdate, files: contextlib.AsyncExitStack) -> FetchedUpdate:
+    """Return an update with its bytes, which are available until ``files`` is closed."""
+    try:
+        return FetchedUpdate(pending, await files.enter_async_context(objects.local(pending.update.update)))
+    except LOST_OBJECT as error:
+        return FetchedUpdate(pending, error)
+
+
+def without_waiting(work: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that never waits, such as one of a driver with objects in memory. It needs no event loop."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    work.close()
+    raise AssertionError("the coroutine needs an event loop")
+
+
+@contextlib.contextmanager
+def _mapped_arrays() -> Iterator[NewArray]:
+    """Yield a function that creates a float32 array of zeros.
+
+    Arrays above 4 MiB are memory-mapped files, which are deleted at the end of the block.
+    """
+    with contextlib.ExitStack() as stack:
+        folders: list[Path] = []
+
+        def new(count: int) -> NDArray[np.float32]:
+            if 4 * count <= SMALL:
+                return in_memory(count)
+            if not folders:
+                folders.append(stack.enter_context(temporary_folder("model")))
+            return np.memmap(folders[0] / uuid4().hex, "<f4", "w+", shape=(count,))
+
+        yield new

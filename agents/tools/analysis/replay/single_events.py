@@ -1,0 +1,274 @@
+"""Replay the agents that react to single events: the labeller, the gateway and the evaluator.
+
+The ``check`` of the gateway and of the evaluator also returns the event that the rules give in place of the recorded
+one, or the reason why they give none.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Callable
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.client_protocol.leases import TaskKey
+from fedbus.agents.core.client_protocol.runs import Runs
+from fedbus.agents.core.client_protocol.upload_rules import (
+    Expected,
+    UpdateRefusedError,
+    check_metrics,
+    check_state,
+    submission,
+    validate_update,
+)
+from fedbus.agents.core.labels.errors import LabellingError
+from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_answers, settle
+from fedbus.agents.core.labels.matching import LabelMatcher
+from fedbus.agents.core.labels.sources import SimulatedLabeller
+from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
+from fedbus.agents.core.rounds.state import is_attempt_of_stream
+from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    ModelEvaluated,
+    ModelPublished,
+    RunStarted,
+    TaskAssigned,
+    UpdateRejected,
+    UpdateSubmitted,
+)
+from fedbus.agents.core.schemas.results import Halves
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.tools.analysis.replay.outcome import Objects, Replay, parameters_of
+from fedbus.bus.errors import FedbusError, ObjectCorruptError
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.values import Ref
+
+
+class LabellerReplay:
+    """Repeats the labelling with the run's config and data.
+
+    With the provider ``truth``, the labels are computed again from the true labels in the dataset. A recording has
+    neither the answers of the providers ``openai`` (a vision model) and ``recorded`` (a file), nor the true labels of
+    an edge site. In these cases, the answers are reconstructed from the recorded event, and the labels are derived from
+    them again.
+    """
+
+    def __init__(self, started: RunStarted, dataset: RunDataset, objects: Objects) -> None:
+        self._started, self._dataset = started, dataset
+        self._users = {user.user: user for user in dataset.users}
+        self._matcher = LabelMatcher(dataset.classes)
+        self._truth = objects.get(dataset.truth.sha256) if dataset.truth is not None else None
+        self._labeller: SimulatedLabeller | None = None
+
+    def check(self, stored: Stored, outcome: Replay) -> None:
+        """Label the user's examples again, if this event has their labels, and compare the result."""
+        data = stored.event.data
+        if not isinstance(data, ImagesLabelled):
+            return
+        outcome.checked["labeller"] += 1
+        user, what = self._users.get(data.user), f"the labels of {data.user}"
+        if user is None:
+            outcome.differ(stored.sequence, "labeller", what, data, None)
+            return
+        try:
+            labels = self._labels(data)
+        except LabellingError as error:
+            outcome.differ(stored.sequence, "labeller", what, data, error.message)
+            return
+        expected = images_labelled(self._started, user, labels, prompt_version=data.prompt_version)
+        for field in ImagesLabelled.model_fields:
+            recorded, replayed = getattr(data, field), getattr(expected, field)
+            outcome.compare(stored.sequence, "labeller", f"{what} ({field})", recorded, replayed)
+
+    def _labels(self, data: ImagesLabelled) -> UserLabels:
+        if self._started.config.labelling.provider != "truth" or self._truth is None or data.shard.site:
+            return settle(reconstruct_answers(data, self._dataset.classes), self._matcher)
+        if self._labeller is None:
+            self._labeller = SimulatedLabeller(
+                self._truth,
+                classes=len(self._dataset.classes),
+                error_rate=self._started.config.labelling.error_rate,
+                seed=self._started.config.seed,
+            )
+        return self._labeller.label(data.user)
+
+
+_LATE = ("stale", "duplicate")
+"""Codes of rejections that follow from the events alone."""
+NORM_TOLERANCE = 1e-12
+"""Maximum relative difference of an update's L2 norm, because its last digits depend on the CPU."""
+
+
+class GatewayReplay:
+    """Repeats the gateway's decisions on updates with the recorded events and objects.
+
+    Accepted updates are validated again. Updates that the gateway rejected are not stored. So a rejection can be
+    checked only if its reason is that the update came too late or twice.
+    """
+
+    def __init__(self, dataset: RunDataset, objects: Objects, *, has_updates: bool = True) -> None:
+        self._dataset = dataset
+        self._has_updates = has_updates
+        self._objects = objects
+        self._runs = Runs()
+        self._tasks: dict[TaskKey, tuple[TaskAssigned, Expected | None]] = {}
+
+    def check(self, stored: Stored, outcome: Replay) -> object:
+        """Repeat the decision on an update, if this event is one."""
+        data = stored.event.data
+        decided: object = data
+        match data:
+            case UpdateSubmitted():
+                decided = self._decision(data)
+                outcome.expect(stored, "gateway", f"the update of {data.user} in round {data.round}", decided)
+            # The aggregator can also reject an update, after the gateway has accepted it. AggregatorReplay checks that.
+            case UpdateRejected() if not is_attempt_of_stream(data.attempt) and data.code in _LATE:
+                outcome.checked["gateway"] += 1
+                is_late = self._runs.is_over((data.run, data.round, data.user), stored.sequence) is not None
+                what = f"the rejection of an update of {data.user} in round {data.round}"
+                outcome.compare(stored.sequence, "gateway", what, data.code, data.code if is_late else "accepted")
+        self._runs.fold(stored, self._dataset)
+        if isinstance(data, TaskAssigned):
+            # Remember now what the gateway expects of the update. The update may come much later in the recording.
+            self._tasks.setdefault((data.run, data.round, data.user), (data, self._runs.expected(data)))
+        return decided
+
+    def _decision(self, data: UpdateSubmitted) -> UpdateSubmitted | str:
+        task, expected = self._tasks.get((data.run, data.round, data.user), (None, None))
+        if task is None or expected is None:
+            return "unknown_task: the task was not assigned before this update"
+        update = self._objects.get(data.update.sha256)
+        if update is None and self._has_updates:
+            return "digest: the recording has no such object"
+        norm = data.norm
+        # Only a recording with all objects has the states of users.
+        state = None if data.state is None else self._objects.get(data.state.sha256)
+        try:
+            if state is not None:
+                check_state(state, expected)
+            if update is None:
+                check_metrics(data.metrics, expected)
+            else:
+                # The digest of the update was checked when the recording was read.
+                norm = _norm(validate_update(update, data.metrics, expected), data.norm)
+        except UpdateRefusedError as error:
+            return f"{error.code}: {error.message}"
+        return submission(
+            task,
+            expected,
+            data.update,
+            data.metrics,
+            client=data.client,
+            engine=data.engine,
+            norm=norm,
+            state=data.state,
+        )
+
+
+def _norm(replayed: float, recorded: float | None) -> float | None:
+    """Return the recorded norm if it agrees with the replayed one. Older gateways did not record it."""
+    is_same = recorded is None or math.isclose(replayed, recorded, rel_tol=NORM_TOLERANCE)
+    return recorded if is_same else replayed
+
+
+LOSS_TOLERANCE = 1e-4
+"""Maximum difference of a loss, because the last digits of logits depend on the CPU. For a loss above 1, the difference
+is relative."""
+
+HeldOut = Callable[[NDArray[np.float32]], ModelScores]
+"""Evaluates a model with the given trainable parameters, float32 [n], on the recorded held-out examples."""
+
+
+class EvaluatorReplay:
+    """Repeats the evaluator's evaluations.
+
+    Each evaluation refers to an object with its details, which are the results by class of both models.
+
+    With ``held_out``, the base model and each updated model are evaluated again. Without it, the scores are computed
+    from the recorded details. These have no losses, so the losses come from the events.
+    """
+
+    def __init__(self, started: RunStarted, dataset: RunDataset, objects: Objects, held_out: HeldOut | None) -> None:
+        self._started = started
+        self._classes = dataset.classes
+        self._objects = objects
+        self._held_out = held_out
+        self._models = {0: started.base_model.sha256}
+        self._base: ModelScores | None = None
+
+    def check(self, stored: Stored, outcome: Replay) -> object:
+        """Compare an evaluation with the scores of its models."""
+        data = stored.event.data
+        if isinstance(data, ModelPublished):
+            self._models.setdefault(data.round, data.model.sha256)
+        if not isinstance(data, ModelEvaluated):
+            return data
+        self._check_scores(data, stored, outcome)
+        return data.model_copy(update={"model": self._models.get(data.round)})
+
+    def _check_scores(self, data: ModelEvaluated, stored: Stored, outcome: Replay) -> None:
+        outcome.checked["evaluator"] += 1
+
+        def compare(what: str, recorded: object, replayed: object) -> None:
+            outcome.compare(stored.sequence, "evaluator", f"{what} of round {data.round}", recorded, replayed)
+
+        try:
+            details = EvaluationDetails.model_validate_json(self._objects.get(data.details.sha256, b""))
+            base, updated = scores_in(data, details)
+            # Like the evaluator, evaluate the base model only once.
+            digest = self._started.base_model.sha256
+            base = self._base = self._base or self._evaluate(digest, base)
+            updated = base if data.model == digest else self._evaluate(data.model, updated)
+        except (FedbusError, ValueError) as error:
+            reason = error.message if isinstance(error, FedbusError) else None
+            outcome.differ(
+                stored.sequence, "evaluator", f"the details of round {data.round}", data.details.sha256, reason
+            )
+            return
+        compare("the details", details, details_of(self._classes, base, updated))
+        compare("the evaluation's model", data.model, self._models.get(data.round))
+        expected = evaluation_of(data.run, data.round, data.model, base, updated, data.details)
+        for name in ("images", "base", "updated", "base_halves", "updated_halves"):
+            compare(f"the evaluation's {name}", getattr(data, name), getattr(expected, name))
+
+    def _evaluate(self, digest: str, recorded: ModelScores) -> ModelScores:
+        """Evaluate a model again. Keep the recorded loss if the new one is within ``LOSS_TOLERANCE``.
+
+        For a model of a quantity, also keep R² and the mean absolute error, which follow from the same errors.
+
+        Without ``held_out``, return the recorded scores.
+
+        Raises:
+            FedbusError: the recording lacks the model, or has a malformed one.
+        """
+        if self._held_out is None:
+            return recorded
+        size = self._started.base_model.size
+        parameters = parameters_of(self._objects, Ref(name=f"sha256-{digest}", sha256=digest, size=size))
+        if parameters.size * 4 != size:
+            raise ObjectCorruptError(f"{4 * parameters.size} bytes instead of {size}")
+        scores = self._held_out(parameters)
+        if _is_close(scores.loss, recorded.loss):
+            scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)
+        return dataclasses.replace(scores, halves=_halves(scores.halves, recorded.halves))
+
+
+def _halves(replayed: Halves | None, recorded: Halves | None) -> Halves | None:
+    """Return the recorded scores on the two halves of the held-out examples, if they agree with the replayed ones.
+
+    Older evaluators did not record them.
+    """
+    if replayed is None or recorded is None:
+        return None
+    pairs = ((replayed.selection, recorded.selection), (replayed.report, recorded.report))
+    is_same = all(
+        _is_close(new.loss, old.loss) and (new.accuracy == old.accuracy or old.mean_absolute_error is not None)
+        for new, old in pairs
+    )
+    return recorded if is_same else replayed
+
+
+def _is_close(replayed: float, recorded: float) -> bool:
+    return abs(replayed - recorded) <= LOSS_TOLERANCE * max(1.0, recorded)
