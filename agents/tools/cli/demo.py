@@ -1,16 +1,27 @@
-"""``fedbus demo``: a complete federated run on this machine, from starting the broker to the report."""
+"""``fedbus demo``: a complete federated run on this machine, from starting the broker to the report.
+
+The demo can first turn photos, a table or texts into a dataset, and build a model for them. If it is interrupted, its
+folder keeps the broker's data, and the same command continues the run.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import os
+import shutil
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import typer
+from pydantic import BaseModel, ConfigDict, ValidationError
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
-from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting_list import Settings, all_settings
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
+from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat
 from fedbus.agents.core.strategies.fedavg import Anchored
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.core.views.best import best_round, rounds_in
@@ -20,7 +31,9 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
+from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
 from fedbus.agents.tools.analysis.model_export import (
@@ -33,18 +46,23 @@ from fedbus.agents.tools.analysis.model_export import (
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.cli.console import console, errors, print_notice
-from fedbus.agents.tools.cli.demo_data import is_prepared, label_held_out, prepare_source
+from fedbus.agents.tools.cli.data_messages import (
+    prepare_command,
+    print_line,
+    print_prepared,
+    print_summary,
+    progress_of_steps,
+)
 from fedbus.agents.tools.cli.expected_time import expected_first_round
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.options import given_settings, with_settings
-from fedbus.agents.tools.cli.progress_bar import busy_with
+from fedbus.agents.tools.cli.progress_bar import busy_with, stages
 from fedbus.agents.tools.cli.report import make_report
 from fedbus.agents.tools.cli.run_options import check_labeller, fit_to_data, run_of_settings
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.serve import given_clients
 from fedbus.agents.tools.cli.shared_options import Threads
 from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
-from fedbus.agents.tools.cli.unfinished_demo import DATA, STATE, demo_folder
 from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
@@ -52,11 +70,17 @@ from fedbus.agents.tools.system.local_system import running_system
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
 from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.data.class_names import labels_in
+from fedbus.data.dataset import HELD_OUT, JOURNAL_NAME, MANIFEST_NAME, USERS, load_dataset
 from fedbus.data.errors import PreparationError
+from fedbus.data.images.decoding import image_suffixes
+from fedbus.data.preparing.class_folders import folder_sources
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation
 from fedbus.data.wording import size_text
 
 NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
@@ -65,6 +89,12 @@ MOST_RECORDED_BYTES = 256 << 20
 """Largest size of all updates that a demo records."""
 NEWEST = "newest"
 """Folder of the newest model, if another one is the best."""
+STATE = "state"
+"""Folder below that of a demo, with the broker's data. It exists until the demo has ended."""
+DATA = "data"
+"""Folder below that of a demo, with the data that it has prepared."""
+_COMMAND = "command.json"
+"""File in ``STATE`` that describes the command."""
 
 
 @with_settings(
@@ -110,7 +140,7 @@ def demo(
     settings, data = given_settings(options), options["data"]
     if model is not None and options["artifacts"] is not None:
         raise typer.BadParameter("--model builds a model, and --artifacts names one; leave out one of them")
-    if model is not None and (data is None or is_prepared(data)):
+    if model is not None and (data is None or _is_prepared(data)):
         raise typer.BadParameter(
             "--model needs photos (--data FOLDER); for a prepared dataset, build the model with fedbus artifacts build"
         )
@@ -126,20 +156,20 @@ def demo(
         check_page()
     configure("demo")
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
-    with demo_folder(out, {**settings, "model": model}) as (run, out, continues):
+    with _demo_folder(out, {**settings, "model": model}) as (run, out, continues):
         check_report_outputs(out)
         check_recording_output(out / RECORDING)
         check_model_outputs(out)
         if continues:
             console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
-        is_new, has_labels = data is not None and not is_prepared(data), labelling.provider == "truth"
+        is_new, has_labels = data is not None and not _is_prepared(data), labelling.provider == "truth"
         if is_new:
             seed = settings.get("seed", all_settings()["seed"].default)
-            settings["sources"] |= prepare_source(data, out / DATA, model=model, has_labels=has_labels, seed=seed)
+            settings["sources"] |= _prepare_source(data, out / DATA, model=model, has_labels=has_labels, seed=seed)
         file = run_of_settings(_with_strategy(fit_to_data(settings)))
         config, sources = file.config, file.sources
         assert isinstance(sources, RunSources)
-        labelled = label_held_out(sources.users, config.labelling) if is_new and not has_labels else 1.0
+        labelled = _label_held_out(sources.users, config.labelling) if is_new and not has_labels else 1.0
         # Find errors in the data before anything is started.
         read = read_sources(config, sources)
         if not continues and (expected := expected_first_round(config, sources, read, mix, labelled)):
@@ -263,3 +293,165 @@ async def _started(bus: Bus, run: str, config: RunConfig, sources: RunSources) -
             started = await start_run(bus, run, config, sources)
     await bus.publish(RoundStarted(run=run, round=1))
     return started
+
+
+def _is_prepared(data: Path) -> bool:
+    """Return whether a folder has a dataset, or two that were prepared together."""
+    names = (MANIFEST_NAME, JOURNAL_NAME, f"{USERS}/{MANIFEST_NAME}")
+    return any((data / name).is_file() for name in names)
+
+
+def _prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bool, seed: int) -> dict[str, Path]:
+    """Convert a table, photos or texts into two datasets below ``out``, and build the model if one is named.
+
+    Return their folders as the table ``sources`` of a run's settings.
+
+    Args:
+        model: name of an image classifier on the Hugging Face hub, or a folder with one.
+        has_labels: whether the labels are those of the source, such as the names of the photos' folders. The model then
+            gets a new head for them. Otherwise a labeller finds them among the model's own classes.
+        seed: random seed for the choice of the held-out examples.
+
+    Raises:
+        FedbusError: the model cannot be built, or the source cannot be read or does not fit it.
+    """
+    artifacts = None
+    if model is not None:
+        if source.is_dir() and not any(path.suffix.lower() in image_suffixes() for path in source.rglob("*")):
+            raise PreparationError(f"{source} has no photos", hint="leave out --model for other data")
+        classes = _classes_of(source) if has_labels else None
+        with stages() as stage:
+            artifacts = pretrained_artifacts(model, classes, report=_print, stage=stage)
+    request = Preparation(
+        source, out, model=artifacts, default_share=HELD_OUT_SHARE, seed=seed, for_new_model=model is None
+    )
+    with progress_of_steps() as show:
+        prepared = prepare_data(request, progress=show)
+    if has_labels:
+        print_prepared(prepared)
+    else:
+        for manifest, folder in zip(prepared.manifests, prepared.folders, strict=True):
+            print_summary(manifest, folder, with_labels=False)
+    if notes := [note for note in prepared.notes if "--split" in note or "--user " in note]:
+        for note in () if has_labels else notes:
+            print_line(note)
+        command = prepare_command(
+            replace(
+                request,
+                out=Path("DIR"),
+                held_out=HELD_OUT_SHARE,
+                for_new_model=request.for_new_model and source.is_dir(),
+            )
+        )
+        print_line(f"To change what is held out, add the option to this command, and use --data DIR/{USERS}:")
+        print_line(f"  {command}")
+    return {"data": out / USERS, **({"artifacts": artifacts} if artifacts else {})}
+
+
+def _label_held_out(users: Path, labelling: LabellingSpec) -> float:
+    """Label the held-out examples beside the users' dataset with the run's labeller. Return the labelled share.
+
+    Raises:
+        FedbusError: the labeller cannot label them.
+        typer.Exit: the operator interrupted it.
+    """
+    # Imported here, because the client of the API takes seconds to import.
+    from fedbus.agents.labeller.label_images import label_dataset, why_unlabelled
+
+    folder, settings = users.parent / HELD_OUT, LabellerSettings()
+    total = len(load_dataset(folder, verify=False))
+    # An image classifier may have to be downloaded first.
+    with progress_of_steps(at_first="starting the labeller") as show:
+        progress = partial(show, f"labelling {HELD_OUT}")
+        work = label_dataset(folder, labelling, settings, progress=progress, drop_unlabelled=True)
+        labelled = asyncio.run(until_interrupted(work))
+    if labelled is None:
+        errors.print("interrupted; all labels so far are kept. Type the same command to continue", soft_wrap=True)
+        raise typer.Exit(INTERRUPTED)
+    if labelled < total:
+        line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
+        _print(f"{line} ({why})" if (why := why_unlabelled(labelling, settings)) else line)
+    return labelled / total
+
+
+def _classes_of(source: Path) -> tuple[str, ...] | None:
+    """Return the classes that folders of photos name, or None if there are none."""
+    return labels_in(folder_sources(source)) or None if source.is_dir() else None
+
+
+def _print(line: str) -> None:
+    console.print(line, soft_wrap=True)
+
+
+class _DemoFolder(NamedTuple):
+    """The run and the folder of a demo, and whether it continues an interrupted one."""
+
+    run: str
+    out: Path
+    continues: bool
+
+
+class _Demo(BaseModel):
+    """A demo that has not ended: its run, its options, and the process that carries it out."""
+
+    model_config = ConfigDict(frozen=True)
+
+    run: str
+    options: dict[str, str]
+    process: int
+
+    def is_running(self) -> bool:
+        """Return whether its process runs."""
+        try:
+            os.kill(self.process, 0)
+        except OSError as error:
+            # Another account's process exists, but gets no signal.
+            return isinstance(error, PermissionError)
+        return True
+
+
+@contextlib.contextmanager
+def _demo_folder(out: Path | None, settings: Settings) -> Iterator[_DemoFolder]:
+    """Yield the folder of a demo. Afterwards, delete what is only needed to continue it, unless it was interrupted.
+
+    An interrupted block raises ``typer.Exit``.
+
+    Args:
+        out: the folder that the operator has chosen.
+        settings: the options that decide on the run. A demo continues only with the same ones.
+    """
+    options = {name: str(value) for name, value in flat(settings)}
+    demo = _new_or_interrupted(out, options)
+    state = demo.out / STATE
+    state.mkdir(parents=True, exist_ok=True)
+    record = _Demo(run=demo.run, options=options, process=os.getpid())
+    write_atomically(state / _COMMAND, record.model_dump_json().encode())
+    try:
+        yield demo
+    except (typer.Exit, KeyboardInterrupt):
+        raise
+    except BaseException:
+        if not demo.continues:
+            shutil.rmtree(demo.out / DATA, ignore_errors=True)
+        _remove_state(demo.out)
+        raise
+    _remove_state(demo.out)
+
+
+def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> _DemoFolder:
+    for folder in [out] if out else sorted(Path("runs").glob("demo-*"), reverse=True):
+        with contextlib.suppress(OSError, ValidationError):
+            demo = _Demo.model_validate_json((folder / STATE / _COMMAND).read_bytes())
+            if demo.options == options and not demo.is_running():
+                return _DemoFolder(demo.run, folder, continues=True)
+    run = new_run_name("demo")
+    folder = out or Path("runs") / run
+    _remove_state(folder)
+    return _DemoFolder(run, folder, continues=False)
+
+
+def _remove_state(folder: Path) -> None:
+    shutil.rmtree(folder / STATE, ignore_errors=True)
+    # A demo that failed at once leaves nothing.
+    with contextlib.suppress(OSError):
+        folder.rmdir()

@@ -1,26 +1,36 @@
-"""``fedbus replay``: recompute a recorded run and compare it with the recording."""
+"""``fedbus replay``: recompute a recorded run and compare it with the recording.
+
+With another strategy, an attack or without some users, it prints instead what the models would have been.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Literal
 
 import typer
+from rich import box
+from rich.table import Table
 
 from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.strategies.registry import ALLOWED
+from fedbus.agents.core.views.metric import Metric, metric_of
 from fedbus.agents.tools.analysis.replay import ROLES, replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.agents.tools.analysis.what_if import OtherAggregation
+from fedbus.agents.tools.analysis.tables import as_csv
+from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import given_settings, option_of
+from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import NO_UPDATES, recording_path
-from fedbus.agents.tools.cli.what_if import EACH, print_what_if
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.recording.files import Recording, load_recording
 from fedbus.bus.recording.lines import FORMAT
 
@@ -107,7 +117,7 @@ def replay(
         if attack is not None:
             forged = "none" if attack == "none" else AttackSpec.model_validate(attack)
         other = OtherAggregation(others[0] if others else None, settings, clip_to_median, forged, tuple(without or ()))
-        print_what_if(recording, other, number=number, out=out)
+        _print_what_if(recording, other, number=number, out=out)
         return
     if out is not None:
         raise typer.BadParameter("--out is for the table of --strategy, --without and similar options")
@@ -165,3 +175,103 @@ def other_strategies(recording: Recording, names: Sequence[str]) -> list[str]:
     recorded = started.config.strategy if started else ""
     allowed = (recorded, recorded.partition(":")[0]) if ":" in recorded else ()
     return [name for name in names if name not in allowed]
+
+
+EACH = "each"
+"""Value of ``--without`` that leaves out one user after the other."""
+SHOWN_USERS = 10
+"""How many of the most helpful and of the most harmful users are printed. The CSV file has all."""
+NOTE = (
+    "Each round starts from its recorded model, because clients trained its updates from that one. To train further "
+    "rounds with other settings, use fedbus fork."
+)
+
+
+def _print_what_if(recording: Recording, other: OtherAggregation, *, number: int | None, out: Path | None) -> None:
+    """Print how another aggregation changes the models of a recording, and write the table to a CSV file.
+
+    Args:
+        other: the aggregation. If it is without ``each``, the influence of each user on one round is printed.
+        number: that round. Default: the last one.
+        out: the CSV file. Default: none.
+    """
+    if out is not None:
+        check_output(out, "round,")
+    what_if = WhatIf(recording)
+    metric = metric_of(what_if.started.config.kind)
+    left_out = sorted(set(other.without) - {EACH})
+    if EACH in other.without:
+        with progress_bar("users") as progress:
+            users = what_if.by_user(number, replace(other, without=left_out), progress)
+        table, content = _users_table(users, metric), what_if.table(users, Influence)
+    else:
+        with progress_bar("rounds") as progress:
+            rounds = what_if.by_round(other, progress)
+        table, content = _rounds_table(rounds, metric), what_if.table(rounds, OtherRound)
+    console.print(f"{recording.run}: {_described(what_if, other)}", soft_wrap=True)
+    console.print(table)
+    console.print(NOTE, soft_wrap=True)
+    if out is not None:
+        out.parent.mkdir(parents=True, exist_ok=True)
+        write_atomically(out, as_csv(content).encode())
+        console.print(str(out), soft_wrap=True)
+
+
+def _described(what_if: WhatIf, other: OtherAggregation) -> str:
+    """Describe the aggregation, such as "median instead of fedavg, without user-003"."""
+    config, recorded = what_if.start_of(replace(other, without=())).config, what_if.started.config
+    parts = [
+        config.strategy if config.strategy == recorded.strategy else f"{config.strategy} instead of {recorded.strategy}"
+    ]
+    parts += [f"{name}={value}" for name, value in other.settings.items()]
+    if other.clip_to_median is not None:
+        parts.append(
+            f"clipped to {other.clip_to_median:g} times the median norm" if other.clip_to_median else "unclipped"
+        )
+    if other.attack is not None:
+        parts.append("no attack" if other.attack == "none" else f"attack {other.attack.kind}")
+    if left_out := sorted(set(other.without) - {EACH}):
+        parts.append(f"without {', '.join(left_out)}")
+    if EACH in other.without:
+        parts.append("influence of each user's update")
+    return ", ".join(parts)
+
+
+def _rounds_table(rounds: Sequence[OtherRound], metric: Metric) -> Table:
+    table = _table("round", f"recorded {metric.name}", "instead", "change", "recorded loss", "instead", "updates")
+    for row in rounds:
+        table.add_row(
+            str(row.round),
+            metric.text(row.recorded_accuracy),
+            metric.text(row.accuracy),
+            metric.change(row.accuracy - row.recorded_accuracy),
+            f"{row.recorded_loss:.3f}",
+            f"{row.loss:.3f}",
+            str(row.updates),
+        )
+    return table
+
+
+def _users_table(users: Sequence[Influence], metric: Metric) -> Table:
+    table = _table("user", f"{metric.name} without", "effect of the update", "loss without", "effect of the update")
+    most = 2 * SHOWN_USERS
+    shown = users if len(users) <= most else [*users[:SHOWN_USERS], *users[-SHOWN_USERS:]]
+    for index, row in enumerate(shown):
+        table.add_row(
+            row.user,
+            metric.text(row.accuracy),
+            metric.change(row.accuracy_change),
+            f"{row.loss:.4f}",
+            f"{row.loss_change:+.4f}",
+            end_section=len(users) > most and index + 1 == SHOWN_USERS,
+        )
+    left_out = f"; {number_of(len(users) - most, 'users')} between them are not shown" if len(users) > most else ""
+    table.caption = f"round {users[0].round}, the most helpful update first{left_out}" if users else ""
+    return table
+
+
+def _table(*headings: str) -> Table:
+    table = Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
+    for index, heading in enumerate(headings):
+        table.add_column(heading, justify="right" if index else "left", no_wrap=index == 0)
+    return table

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from rich.table import Table
@@ -20,6 +20,7 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
 )
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
+from fedbus.agents.core.schemas.setting_list import file_names, flat
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.metric import error_text, list_heading, metric_in, metric_of
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
@@ -27,7 +28,6 @@ from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.further_settings import further_settings
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.bus.errors import NoStreamsError
 from fedbus.bus.schemas.envelope import Stored
@@ -225,3 +225,30 @@ def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
             summary.models += 1
         case RoundFailed():
             summary.code = summary.code or data.code
+
+
+_OTHER_ROWS: dict[str, Any] = {
+    **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
+    "quorum": {"fraction", "deadline_s"},
+    "labelling": {"provider", "error_rate"},
+    "asynchronous": {"buffer", "period_s"},
+    "training": {"epochs", "augmentations", "batch_size", "learning_rate", "augmentation", "encoding"},
+}
+"""Settings that other rows show, by their names in ``RunConfig``."""
+
+
+def further_settings(config: RunConfig) -> dict[str, str]:
+    """Return the attack, and the other settings that differ from their defaults, by their names in run files."""
+    content = config.model_dump(mode="json", exclude=_OTHER_ROWS, exclude_defaults=True, exclude_none=True)
+    rows = {key: _text(value) for key, value in flat(file_names(content))}
+    if (attack := config.attack) is not None:
+        strength = "" if attack.strength is None else f", strength {attack.strength:g}"
+        target = f", target {attack.target}" if attack.kind == "backdoor" else ""
+        rows = {"attack": f"{attack.kind} by {100 * attack.users:.3g}% of the users{strength}{target}", **rows}
+    return rows
+
+
+def _text(value: object) -> str:
+    if isinstance(value, list):
+        return ", ".join(map(str, value))
+    return f"{value:g}" if isinstance(value, float) else str(value)
