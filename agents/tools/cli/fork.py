@@ -19,8 +19,7 @@ from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_ru
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.options import round_choice
-from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
+from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run, round_choice
 from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.cli.simulate import (
     Devices,

@@ -21,8 +21,7 @@ from fedbus.agents.tools.analysis.model_export import (
 )
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.agents.tools.cli.options import ModelRound, round_choice
-from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
+from fedbus.agents.tools.cli.run_source import ModelRound, RunOrRecording, opened_run, round_choice
 
 app = typer.Typer(no_args_is_help=True, help="Export trained models.")
 

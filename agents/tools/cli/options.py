@@ -5,13 +5,13 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
-from typing import Annotated, Any, TypeVar, get_origin
+from types import GenericAlias
+from typing import Annotated, Any, TypeVar, get_args, get_origin
 
 import typer
 
 from fedbus.agents.core.schemas.setting_list import Setting, all_settings, nested, settings_with_options
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.bus.schemas.values import MAX_USERS
 
 C = TypeVar("C", bound=Callable[..., Any])
@@ -24,14 +24,6 @@ _FOR_COMMANDS: Mapping[str, Mapping[str, Any]] = {
     },
 }
 """How the options of two settings differ from their declarations, by path."""
-ModelRound = Annotated[
-    str | None,
-    typer.Option(
-        "--round",
-        metavar="ROUND",
-        help="Round whose model to use: its number, 0 for the base model, or best. Default: the newest.",
-    ),
-]
 
 
 def with_settings(*, without: Collection[str] = (), **changes: Mapping[str, Any]) -> Callable[[C], C]:
@@ -93,7 +85,8 @@ def _parameter(setting: Setting) -> str:
 def _type(setting: Setting) -> Any:
     """Return the type to which typer converts the option. Texts are converted later."""
     if setting.is_repeated:
-        return list[str] | None
+        # The entries of a mapping are texts, as its keys are.
+        return GenericAlias(list, get_args(setting.value_type)[0]) | None
     if setting.value_type is bool:
         return bool
     return (str if setting.choices or setting.is_table else setting.value_type) | None
@@ -143,16 +136,3 @@ def _value(setting: Setting, given: Any) -> Any:
             f"{setting.option} is {', '.join(choices[:-1])} or {choices[-1]}, not {value!r}{meant}"
         )
     return value
-
-
-def round_choice(text: str | None, option: str = "--round") -> RoundChoice:
-    """Parse the value of ``--round``, or of another ``option`` that takes a round.
-
-    Raises:
-        typer.BadParameter: the value is neither a number nor ``best``.
-    """
-    if text is None or text == BEST:
-        return text
-    if text.isascii() and text.isdigit():
-        return int(text)
-    raise typer.BadParameter(f"{text!r} is neither a round number nor best", param_hint=f"'{option}'")

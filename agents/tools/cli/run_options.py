@@ -29,8 +29,9 @@ from fedbus.agents.runtime.run_control.from_run import Successor, successor_of
 from fedbus.agents.runtime.run_control.run_file import RunFile, run_of_choices
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.tools.cli.console import console, print_notice, print_progress
-from fedbus.agents.tools.cli.options import given_options, given_settings, round_choice
+from fedbus.agents.tools.cli.options import given_options, given_settings
 from fedbus.agents.tools.cli.progress_bar import stages
+from fedbus.agents.tools.cli.run_source import round_choice
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import load_dataset

@@ -1,4 +1,4 @@
-"""Open a run for a command that reads it: on the bus, or in a recording."""
+"""Open the run that a command names, on the bus or in a recording, and read the choice of one of its rounds."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice, find_run
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.interface import EventBus
@@ -19,6 +19,14 @@ from fedbus.bus.recording.files import bus_of, is_recording_name, load_recording
 
 RunOrRecording = Annotated[
     str, typer.Argument(metavar="RUN", help="Name of the run, path of a recording, or folder with one.")
+]
+ModelRound = Annotated[
+    str | None,
+    typer.Option(
+        "--round",
+        metavar="ROUND",
+        help="Round whose model to use: its number, 0 for the base model, or best. Default: the newest.",
+    ),
 ]
 RECORDING = "recording.jsonl.gz"
 """Name of the recording in the folders that ``fedbus simulate --out`` and ``fedbus demo`` write."""
@@ -74,3 +82,16 @@ async def opened_run(run: str, *, command: str) -> AsyncIterator[RunSource]:
         return
     async with connected(command) as live:
         yield RunSource(live, await find_run(live, run))
+
+
+def round_choice(text: str | None, option: str = "--round") -> RoundChoice:
+    """Parse the value of ``--round``, or of another ``option`` that takes a round.
+
+    Raises:
+        typer.BadParameter: the value is neither a number nor ``best``.
+    """
+    if text is None or text == BEST:
+        return text
+    if text.isascii() and text.isdigit():
+        return int(text)
+    raise typer.BadParameter(f"{text!r} is neither a round number nor best", param_hint=f"'{option}'")

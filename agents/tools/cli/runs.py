@@ -10,14 +10,14 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
+from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run
 from fedbus.agents.runtime.run_control.run_setup import AnySources
-from fedbus.agents.tools.cli.bus_commands import connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import option_of, with_settings
 from fedbus.agents.tools.cli.run_list import examples_per_user
@@ -30,6 +30,7 @@ from fedbus.agents.tools.cli.run_options import (
     run_of_command,
     successor_of_options,
 )
+from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import is_recording_name
@@ -72,16 +73,6 @@ def run_start(
     asyncio.run(_run_start(run, file.config, file.sources, start_round))
 
 
-def _print_started(started: RunStarted, start_round: bool) -> None:
-    run, config = started.run, started.config
-    users = f"{number_of(config.users, 'users')} with {examples_per_user(started)} each"
-    console.print(f"{run}: {users}, {number_of(config.rounds, 'rounds')}, {config.strategy}")
-    if start_round:
-        console.print(f"round 1 started; follow it with: fedbus watch {run}")
-    else:
-        console.print(f"start its first round with: fedbus round start {run}")
-
-
 async def _run_start(run: str, config: RunConfig, sources: AnySources, start_round: bool) -> None:
     async with connected("cli", writes=True) as bus:
         await _begin(bus, run, config, sources, start_round)
@@ -111,13 +102,19 @@ async def _begin(
                 f"{ended.reason}",
                 soft_wrap=True,
             )
-    _print_started(started, start_round)
+    users = f"{number_of(config.users, 'users')} with {examples_per_user(started)} each"
+    console.print(f"{run}: {users}, {number_of(config.rounds, 'rounds')}, {config.strategy}")
+    if start_round:
+        console.print(f"round 1 started; follow it with: fedbus watch {run}")
+    else:
+        console.print(f"start its first round with: fedbus round start {run}")
     await report_if_not_started(bus, run)
 
 
 @round_app.command("start")
-def round_start(
-    run: Annotated[str, typer.Argument(help="Name of the run.")],
+@asynchronous
+async def round_start(
+    run: RunArgument,
     number: Annotated[int, typer.Option("--round", min=1, help="Number of the round.")] = 1,
     quorum: Annotated[
         float | None,
@@ -131,13 +128,7 @@ def round_start(
     You can request the next round in advance to give it a different quorum, deadline or fraction. The command publishes
     round.started, which any NATS client with an operator login can do too.
     """
-    asyncio.run(
-        _round_start(RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction))
-    )
-
-
-async def _round_start(request: RoundStarted) -> None:
-    run, number = request.run, request.round
+    request = RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction)
     async with connected("cli", writes=True) as bus:
         created = await begin_round(bus, request)
         console.print(f"round {number} of {run} {'started' if created else 'was started before'}")

@@ -61,6 +61,7 @@ def paths_in(schema: type[BaseModel]) -> Iterator[str]:
 def test_each_field_of_a_run_is_listed_with_a_help_text() -> None:
     assert {path for path in all_settings() if not path.startswith("sources")} == set(paths_in(RunConfig))
     assert all(each.help for each in all_settings().values())
+    assert not any(each.default is True for each in SETTINGS if each.option), "an option can only turn a flag on"
     assert str(HEAD_EPOCHS) in all_settings()["training.epochs"].default_text
 
 
