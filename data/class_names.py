@@ -110,17 +110,11 @@ def _compared(name: str) -> str:
     return folded(without_stop(plain_label(name)))
 
 
-def as_classes(labels: Iterable[str], classes: Sequence[str]) -> list[str]:
+def as_classes(labels: Sequence[str], classes: Sequence[str]) -> list[str]:
     """Return labels in the spelling of the classes. A label that matches none or several stays as it is."""
     lookup = ClassLookup(classes)
-    names: dict[str, str] = {}
-    found = []
-    for label in labels:
-        if label not in names:
-            matches = lookup.find(label)
-            names[label] = matches[0] if len(matches) == 1 else label
-        found.append(names[label])
-    return found
+    names = {label: matches[0] for label in set(labels) if len(matches := lookup.find(label)) == 1}
+    return [names.get(label, label) for label in labels]
 
 
 def unknown_classes(source: str, unknown: Sequence[str], classes: Sequence[str], how: str = "") -> PreparationError:

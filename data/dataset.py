@@ -27,7 +27,7 @@ from safetensors.numpy import save
 from fedbus.bus.process.files import check_output, sha256_of, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
-from fedbus.data.errors import DatasetError, DatasetIntegrityError
+from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, is_none
 from fedbus.data.tables.schema import QuantityLabel, Scaling, TableSchema, schema_file
 from fedbus.data.user_dataset import BROKEN_TENSORS, FORMS, form_name
@@ -49,10 +49,11 @@ _BYTE_VALUES = 256
 """Size of the vocabulary of texts whose tokens are their bytes."""
 UNLABELLED = -1
 """Class index of examples without a label."""
+_AGAIN = "build the dataset again"
 
 
 class ExampleFormat(NamedTuple):
-    """Kind and shape of one example. The kind is also the name of the tensor in files and user datasets.
+    """Form and shape of one example. `name` is `images`, `vectors` or `tokens`, as the tensor in files is called.
 
     `vocabulary` is the number of different token ids in texts to classify, and 0 for everything else.
     """
@@ -139,7 +140,7 @@ class DatasetManifest(Frozen):
 
     @property
     def form(self) -> ExampleFormat:
-        """Kind and shape of each example."""
+        """Form and shape of each example."""
         if self.image is not None:
             return ExampleFormat("images", (self.image.height, self.image.width, self.image.channels))
         return (
@@ -235,11 +236,8 @@ class Dataset:
 
     def _read(self, part: DatasetPart, form: ExampleFormat) -> NDArray[Any]:
         path = self.directory / part.path
-        try:
-            with safe_open(path, framework="np") as stream:
-                examples: NDArray[Any] = stream.get_tensor(form.name)
-        except (OSError, *BROKEN_TENSORS) as error:
-            raise DatasetError(f"cannot read {path}: {error}", hint="build the dataset again") from error
+        with reading(path, DatasetError, OSError, *BROKEN_TENSORS, hint=_AGAIN), safe_open(path, "np") as stream:
+            examples: NDArray[Any] = stream.get_tensor(form.name)
         if examples.dtype != form.dtype or examples.shape != (part.count, *form.shape):
             raise DatasetError(f"{path} has {examples.dtype} {examples.shape}, which does not match the manifest")
         return examples
@@ -372,14 +370,10 @@ def write_manifest(path: Path, manifest: DatasetManifest) -> None:
 
 
 def _verify(path: Path, sha256: str) -> None:
-    try:
+    with reading(path, DatasetIntegrityError, OSError, hint=_AGAIN):
         actual = sha256_of(path)
-    except OSError as error:
-        raise DatasetIntegrityError(f"cannot read {path}: {error}", hint="build the dataset again") from error
     if actual != sha256:
-        raise DatasetIntegrityError(
-            f"{path} has SHA-256 {actual}, not {sha256} as in its manifest", hint="build the dataset again"
-        )
+        raise DatasetIntegrityError(f"{path} has SHA-256 {actual}, not {sha256} as in its manifest", hint=_AGAIN)
 
 
 def write_labels(

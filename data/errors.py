@@ -1,6 +1,10 @@
-"""Errors of the data package."""
+"""Errors of the data package, and the messages that its readers share."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
 from fedbus.bus.errors import FedbusError
 
@@ -99,3 +103,29 @@ class ExchangeError(FedbusError):
     """A JSON file of images or labels is malformed or cannot be read, or there are labels without an image."""
 
     code = "exchange_malformed"
+
+
+@contextmanager
+def reading(path: Path, raised: type[FedbusError], *caught: type[Exception], hint: str = "") -> Iterator[None]:
+    """Raise `raised`, with the path and the cause, for the exceptions `caught` of a block that reads a file."""
+    try:
+        yield
+    except caught as error:
+        raise raised(f"cannot read {path}: {error}", hint=hint) from error
+
+
+@contextmanager
+def importing(package: str, purpose: str, extra: str) -> Iterator[None]:
+    """Raise SourceMissingError if a block cannot import a package. The hint installs this extra of fedbus."""
+    try:
+        yield
+    except ImportError as error:
+        # Only errors need this module, which reads the metadata of packages.
+        from fedbus.bus.process.installation import install_command
+
+        raise SourceMissingError(f"{purpose} needs {package}", hint=install_command(f"fedbus[{extra}]")) from error
+
+
+def incomplete_table(source: str, lack: str = "rows") -> TableError:
+    """Return the error for a file that has no rows, or lacks another part of its format."""
+    return TableError(f"{source} has no {lack}", hint="check that the file was saved completely")

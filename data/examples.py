@@ -55,7 +55,7 @@ class Examples:
 
     @property
     def form(self) -> ExampleFormat:
-        """Kind and shape of each example."""
+        """Form and shape of each example."""
         return ExampleFormat(form_name(self.values), self.values.shape[1:], self.vocabulary)
 
     def at(self, indices: Iterable[int]) -> Examples:
@@ -63,6 +63,11 @@ class Examples:
         chosen = list(indices)
         entries = [self.entries[index] for index in chosen]
         return replace(self, values=self.values[chosen], entries=entries, skipped=())
+
+    def divided(self, parts: Iterable[Iterable[int]]) -> list[Examples]:
+        """Return the examples at the indices of each part. The first part lists the skipped rows."""
+        first, *others = map(self.at, parts)
+        return [replace(first, skipped=self.skipped), *others]
 
 
 def standardise(parts: Sequence[Examples], scaling: Scaling | None = None) -> list[Examples]:

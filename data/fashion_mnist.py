@@ -12,17 +12,17 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.dataset import DatasetManifest, ImageEntry, write_dataset
+from fedbus.data.dataset import ImageEntry
 from fedbus.data.errors import SourceMissingError
+from fedbus.data.examples import Examples, write_examples
 from fedbus.data.formats.mnist import read_idx
-from fedbus.data.image_format import ImageFormat
 
 DEFAULT_SOURCE = Path("/usr/share/datasets/fashion-mnist")
 CLASSES = ("t-shirt", "trouser", "pullover", "dress", "coat", "sandal", "shirt", "sneaker", "bag", "ankle boot")
 _FILES = {"train": "train", "test": "t10k"}
 DIRECTORY = Path(__file__).parent / "fashion_mnist"
 USERS, HELD_OUT = DIRECTORY / "users", DIRECTORY / "held_out"
-_NOTICE = "Fashion-MNIST, Copyright (c) 2017 Zalando SE, https://tech.zalando.com; MIT License, see NOTICE"
+NOTICE = "Fashion-MNIST, Copyright (c) 2017 Zalando SE, https://tech.zalando.com; MIT License"
 
 
 @dataclass(frozen=True)
@@ -55,22 +55,22 @@ def _find(source: Path, name: str) -> Path:
     )
 
 
+def split_examples(split: str, source: Path) -> Examples:
+    """Return a split as `load_split` does, with an entry for each image."""
+    content = load_split(split, source)
+    entries = [
+        ImageEntry(id=f"{split}-{index:05d}", source=f"{split} image {index}", label=CLASSES[label])
+        for index, label in enumerate(content.labels.tolist())
+    ]
+    return Examples(content.images, entries, CLASSES)
+
+
 def build(directory: Path, source: Path = DEFAULT_SOURCE) -> None:
     """Write the users' dataset (training images 40,000 to 41,999) and the held-out one (test images 2,000 to 3,999)."""
-    _write(directory / "users", "fashion-mnist users", "train", slice(40_000, 42_000), source)
-    _write(directory / "held_out", "fashion-mnist held out", "test", slice(2_000, 4_000), source)
-
-
-def _write(directory: Path, name: str, split: str, part: slice, source: Path) -> None:
-    content = load_split(split, source)
-    header = DatasetManifest(
-        name=name, licence="MIT", notice=_NOTICE, image=ImageFormat(size=28, channels=1), classes=CLASSES
-    )
-    entries = [
-        ImageEntry(id=f"{split}-{index:05d}", source=f"{split} image {index}", label=CLASSES[content.labels[index]])
-        for index in range(part.start, part.stop)
-    ]
-    write_dataset(directory, header, entries, content.images[part])
+    for folder, split, first in (("users", "train", 40_000), ("held_out", "test", 2_000)):
+        examples = split_examples(split, source).at(range(first, first + 2_000))
+        name = f"fashion-mnist {folder.replace('_', ' ')}"
+        write_examples(directory / folder, examples, name=name, licence="MIT", notice=f"{NOTICE}, see NOTICE")
 
 
 def main() -> None:

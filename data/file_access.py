@@ -1,14 +1,23 @@
-"""List the files below a folder in a fixed order, and decode text files in the encodings that people save them in."""
+"""List the files below a folder in a fixed order, and read files as people save them.
+
+Files may be compressed. Text may be Unicode with or without a mark at the beginning, or in the code page of western
+Windows.
+"""
 
 from __future__ import annotations
 
+import bz2
 import codecs
+import gzip
+import lzma
 import os
 import re
+import zlib
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 _MARKS = (
     # The mark of UTF-32 begins with that of UTF-16.
@@ -18,7 +27,7 @@ _MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
 _PEEK_BYTES = 4096
-"""Bytes that are enough to recognise UTF-16 without a mark, and binary files."""
+"""Bytes that are enough to recognise a format, UTF-16 without a mark, and binary files."""
 _CONTROL = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f]")
 """Control characters except those for line ends, tabs and colours."""
 _PEEKED = 100
@@ -35,6 +44,9 @@ AS_UTF8 = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in 
 MAX_RATIO = 250
 """Most unpacked bytes for each packed one. Tables shrink to about a tenth and blank images to a hundredth. An archive
 that was made to fill disks reaches a thousand."""
+_COMPRESSED: dict[str, Callable[[Path, str], Any]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
+UNREADABLE = (OSError, EOFError, zlib.error, lzma.LZMAError)
+"""Exceptions of `read_unpacked` for a file that is missing or damaged."""
 
 
 class Decoded(NamedTuple):
@@ -65,6 +77,14 @@ def read_text(path: Path) -> str:
     Raises OSError if the file cannot be read, and UnicodeError if it does not contain text.
     """
     return decode(path.read_bytes()).text
+
+
+def short_text(path: Path, most_bytes: int) -> str:
+    """Return the text of a file that may describe another one. It is empty if the file is larger or unreadable."""
+    with suppress(OSError, ValueError):
+        if path.is_file() and path.stat().st_size <= most_bytes:
+            return read_text(path)
+    return ""
 
 
 def _unicode_or_windows(content: bytes) -> Decoded:
@@ -173,3 +193,19 @@ def is_text(path: Path) -> bool:
         return bool(decode(beginning(path)).text)
     except (OSError, ValueError):
         return False
+
+
+def unpacked_name(path: Path) -> Path:
+    """Return the name that a file has when it is not compressed."""
+    return path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path
+
+
+def read_unpacked(path: Path, size: int) -> bytes:
+    """Return at most `size` bytes of a file, after decompressing them."""
+    blocks: list[bytes] = []
+    with _COMPRESSED.get(path.suffix.lower(), open)(path, "rb") as stream:
+        # A single call would reserve memory for `size` bytes.
+        while size and (block := stream.read(min(size, 1 << 24))):
+            blocks.append(block)
+            size -= len(block)
+    return b"".join(blocks)

@@ -7,10 +7,12 @@ the dataset names for an example, such as the author of a text. `labels` are the
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from heapq import heapify, heapreplace
-from itertools import islice
+from itertools import chain, islice
 from pathlib import PurePosixPath
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -27,11 +29,11 @@ SCHEMES = "iid, dirichlet:ALPHA, by-user or another scheme (see docs/data.md)"
 MAX_MOVED = 0.1
 """Maximum share of the examples that ``dirichlet_split`` may move to keep users within `MAX_IMAGES_PER_USER`."""
 _LABEL_ALL = "use in-order or iid, or label the examples first"
-SIZES = "linear, square, exponential or power-law:EXPONENT"
+_SIZES = "linear, square, exponential or power-law:EXPONENT"
 _ALL_SCHEMES = (
     "in-order, iid, dirichlet:ALPHA, hsu:ALPHA, pathological:CLASSES, shards:COUNT, dirichlet-split:ALPHA, "
     "niid-dirichlet:ALPHA, label-quantity:CLASSES, by-user, by-user:OWNERS or by-folder; the first six can have "
-    f"unequal sizes, such as iid+power-law:1.5: {SIZES}"
+    f"unequal sizes, such as iid+power-law:1.5: {_SIZES}"
 )
 _BY_CLASS = (
     *("dirichlet", "hsu", "pathological", "shards"),
@@ -51,7 +53,7 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
 
     Each user gets `per_user` examples, with these exceptions:
 
-    - With sizes after a plus (see `fedbus.data.partition`) and with "dirichlet-split", "niid-dirichlet" and
+    - With sizes after a plus (see `sizes_of`) and with "dirichlet-split", "niid-dirichlet" and
       "label-quantity", `per_user` is the average.
     - With "by-user", each user gets the examples of one owner in the dataset, or of several, but at most `per_user`.
     - With "by-folder", each user gets the images of one top-level folder, but at most `per_user`.
@@ -70,7 +72,7 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
         if plus and name in _OWN_SIZES:
             raise PartitionError(f"{mix} determines the sizes itself, so +{unequal} is not allowed")
         if plus and not unequal:
-            raise PartitionError(f"{scheme!r} has no sizes after the plus", hint=f"use {SIZES}")
+            raise PartitionError(f"{scheme!r} has no sizes after the plus", hint=f"use {_SIZES}")
         check_enough(count, users, per_user, own_sizes=name.startswith("by-"))
         sizes = sizes_of(users, per_user, unequal)
         match name, argument:
@@ -122,7 +124,7 @@ def dirichlet(labels: NDArray[np.int64], sizes: Sequence[int], *, alpha: float, 
     When a class has no examples left, the user's other classes replace it. When those have none left either, any
     remaining examples do.
     """
-    check_alpha(alpha)
+    _check_alpha(alpha)
     generator = np.random.default_rng(seed)
     pools = _shuffled_pools(labels, generator)
     prior = np.array([len(pool) for pool in pools], dtype=np.float64) / len(labels)
@@ -132,10 +134,7 @@ def dirichlet(labels: NDArray[np.int64], sizes: Sequence[int], *, alpha: float, 
         chosen = []
         for _ in range(size):
             left = np.array([len(pool) for pool in pools], dtype=np.float64)
-            weights = np.where(left > 0, mix, 0.0)
-            if weights.sum() <= 0:
-                weights = left
-            chosen.append(pools[generator.choice(len(pools), p=weights / weights.sum())].pop())
+            chosen.append(pools[generator.choice(len(pools), p=_among_left(mix, left))].pop())
         partition.append(chosen)
     return partition
 
@@ -151,20 +150,19 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
     fewest. Raises PartitionError if these would be more than `MAX_MOVED` of all, because the users would then be much
     more similar than the method intends.
     """
-    check_alpha(alpha)
-    check_mean(per_user)
+    _check_alpha(alpha)
+    _check_mean(per_user)
     generator = np.random.default_rng(seed)
-    drawn = generator.permutation(len(labels))[: users * per_user]
-    partition: Partition = [[] for _ in range(users)]
-    for label in np.unique(labels[drawn]):
-        members = drawn[labels[drawn] == label]
-        ends = np.cumsum(generator.dirichlet(np.full(users, max(alpha, 1e-6)))) * len(members)
-        for owned, part in zip(partition, np.split(members, np.rint(ends[:-1]).astype(np.int64)), strict=True):
-            owned.extend(part.tolist())
+    members = _members(labels, users * per_user, generator)
+    ends = [np.cumsum(generator.dirichlet(np.full(users, max(alpha, 1e-6)))) * len(own) for own in members]
+    partition, drawn = (
+        _dealt(members, [np.rint(own[:-1]).astype(np.int64) for own in ends], users),
+        sum(map(len, members)),
+    )
     excess = sum(max(0, len(owned) - MAX_IMAGES_PER_USER) for owned in partition)
-    if excess > MAX_MOVED * len(drawn):
+    if excess > MAX_MOVED * drawn:
         raise PartitionError(
-            f"{excess} of {len(drawn)} examples exceed the maximum of {MAX_IMAGES_PER_USER} per user",
+            f"{excess} of {drawn} examples exceed the maximum of {MAX_IMAGES_PER_USER} per user",
             hint="use fewer examples per user, or more users",
         )
     largest = [(-len(owned), user) for user, owned in enumerate(partition)]
@@ -198,7 +196,7 @@ def pathological(labels: NDArray[np.int64], sizes: Sequence[int], *, classes: in
         chosen: list[int] = []
         for label, share in zip(fullest, _equal_parts(size, classes), strict=False):
             chosen.extend(pools[label].pop() for _ in range(min(share, len(pools[label]))))
-        chosen.extend(_take_from_largest(pools, size - len(chosen)))
+        chosen.extend(max(pools, key=len).pop() for _ in range(size - len(chosen)))
         partition.append(chosen)
     return partition
 
@@ -222,6 +220,92 @@ def shards(labels: NDArray[np.int64], sizes: Sequence[int], *, shards_per_user: 
     return partition
 
 
+def hsu(labels: NDArray[np.int64], sizes: list[int], *, alpha: float, seed: int) -> Partition:
+    """Give each user a class mix q ~ Dirichlet(alpha * p), where p is the class mix of the dataset.
+
+    This is the definition of Hsu et al. 2019 (arXiv 1909.06335). With ten equally frequent classes, each concentration
+    is alpha / 10. A class without examples left is drawn no more.
+    """
+    _check_alpha(alpha)
+    generator = np.random.default_rng(seed)
+    pools = _shuffled_pools(labels, generator)
+    left = np.array([len(pool) for pool in pools])
+    concentrations = np.maximum(alpha * left / len(labels), 1e-6)
+    partition: Partition = []
+    for size in sizes:
+        mix = generator.dirichlet(concentrations)
+        chosen: list[int] = []
+        while missing := size - len(chosen):
+            taken = np.minimum(generator.multinomial(missing, _among_left(mix, left)), left)
+            for pool, count in zip(pools, taken.tolist(), strict=True):
+                chosen.extend(pool.pop() for _ in range(count))
+            left -= taken
+        partition.append(chosen)
+    return partition
+
+
+def niid_dirichlet(labels: NDArray[np.int64], users: int, per_user: int, *, alpha: float, seed: int) -> Partition:
+    """Split each class among the users by shares from Dirichlet(alpha), without users far above the average.
+
+    This is the label imbalance by distribution of NIID-Bench (Li et al. 2021, arXiv 2102.02079). Classes are split one
+    after the other. A user who already has the average number of examples gets nothing from further classes. All is
+    drawn again until each user has at least `NIID_MINIMUM` examples.
+
+    Raises PartitionError if `_MAX_DRAWS` draws leave a user with fewer.
+    """
+    _check_alpha(alpha)
+    _check_mean(per_user)
+    if per_user < NIID_MINIMUM:
+        raise PartitionError(
+            f"niid-dirichlet gives each user at least {NIID_MINIMUM} examples, so the average cannot be {per_user}",
+            hint=f"--examples {NIID_MINIMUM} or more, or dirichlet-split:{alpha:g}",
+        )
+    generator = np.random.default_rng(seed)
+    members = _members(labels, users * per_user, generator)
+    for _ in range(_MAX_DRAWS):
+        ends = _balanced_ends(members, users, per_user, alpha, generator)
+        counts = np.diff(ends, axis=1, prepend=0).sum(axis=0)
+        if counts.min() >= NIID_MINIMUM:
+            break
+    else:
+        raise PartitionError(
+            f"{_MAX_DRAWS} draws with alpha {alpha:g} gave some user fewer than {NIID_MINIMUM} examples",
+            hint="use a larger alpha, more examples per user or fewer users",
+        )
+    _check_largest(int(counts.max()))
+    return _dealt(members, [own[:-1] for own in ends], users)
+
+
+def label_quantity(labels: NDArray[np.int64], users: int, per_user: int, *, classes: int, seed: int) -> Partition:
+    """Give each user `classes` classes, and split each class equally among the users who have it.
+
+    This is the label imbalance by quantity of NIID-Bench (Li et al. 2021, arXiv 2102.02079), which its tables call
+    "#C = 2". The first class of user i is class i modulo the number of classes, and the others are random. Users
+    therefore have unequal numbers of examples. Examples of a class that no user has are left out.
+
+    Raises PartitionError if a user would have no examples or too many.
+    """
+    _check_mean(per_user)
+    generator = np.random.default_rng(seed)
+    members = _members(labels, users * per_user, generator)
+    if not 1 <= classes <= len(members):
+        raise PartitionError(f"users cannot have {classes} of {len(members)} classes")
+    owners: list[list[int]] = [[] for _ in members]
+    for user in range(users):
+        first = user % len(members)
+        others = np.delete(np.arange(len(members)), first)
+        for label in (first, *generator.choice(others, classes - 1, replace=False).tolist()):
+            owners[label].append(user)
+    partition: Partition = [[] for _ in range(users)]
+    for own, indices in zip(owners, members, strict=True):
+        for user, part in zip(own, np.array_split(indices, max(1, len(own))), strict=False):
+            partition[user].extend(part.tolist())
+    _check_largest(max(map(len, partition)))
+    if not all(partition):
+        raise PartitionError("some users would have no examples", hint="use more examples per user or fewer users")
+    return partition
+
+
 def by_user(dataset: Dataset, *, owners_per_user: int = 1) -> Partition:
     """Give each user the examples of one owner in the dataset, or of several. Owners are sorted by name.
 
@@ -229,16 +313,13 @@ def by_user(dataset: Dataset, *, owners_per_user: int = 1) -> Partition:
     """
     if owners_per_user < 1:
         raise PartitionError(f"a user needs at least one owner, not {owners_per_user}")
-    owners: dict[str, list[int]] = {}
-    for index, entry in enumerate(dataset.manifest.images):
-        if entry.user is None:
-            raise PartitionError(
-                f"{entry.source} has no owner in the dataset", hint="prepare it with --user COLUMN, or use iid"
-            )
-        owners.setdefault(entry.user, []).append(index)
-    names = sorted(owners)
-    groups = (names[first : first + owners_per_user] for first in range(0, len(names), owners_per_user))
-    return [[index for name in group for index in owners[name]] for group in groups]
+    entries = dataset.manifest.images
+    if unowned := next((entry for entry in entries if entry.user is None), None):
+        raise PartitionError(
+            f"{unowned.source} has no owner in the dataset", hint="prepare it with --user COLUMN, or use iid"
+        )
+    owned = _by_name(str(entry.user) for entry in entries)
+    return [[*chain(*owned[first : first + owners_per_user])] for first in range(0, len(owned), owners_per_user)]
 
 
 def by_folder(sources: Sequence[str]) -> Partition:
@@ -246,13 +327,18 @@ def by_folder(sources: Sequence[str]) -> Partition:
 
     Raises PartitionError if the path of a source has no folder.
     """
-    owners: dict[str, list[int]] = {}
-    for index, source in enumerate(sources):
-        parts = PurePosixPath(source).parts
-        if len(parts) < 2:
-            raise PartitionError(f"{source!r} is not in a folder", hint="put the images of each user into one folder")
-        owners.setdefault(parts[0], []).append(index)
-    return [owners[name] for name in sorted(owners)]
+    paths = [PurePosixPath(source).parts for source in sources]
+    if loose := [source for source, parts in zip(sources, paths, strict=True) if len(parts) < 2]:
+        raise PartitionError(f"{loose[0]!r} is not in a folder", hint="put the images of each user into one folder")
+    return _by_name(parts[0] for parts in paths)
+
+
+def _by_name(names: Iterable[str]) -> Partition:
+    """Return the indices at which each name occurs, in the order of the sorted names."""
+    indices = defaultdict(list)
+    for index, name in enumerate(names):
+        indices[name].append(index)
+    return [indices[name] for name in sorted(indices)]
 
 
 def _limit(owned: Partition, users: int, per_user: int, things: str) -> Partition:
@@ -282,9 +368,13 @@ def _shuffled_pools(labels: NDArray[np.int64], generator: np.random.Generator) -
     return [pool for pool in pools if pool]
 
 
-def _take_from_largest(pools: list[list[int]], count: int) -> list[int]:
-    """Take `count` examples, each from the class with most examples left."""
-    return [max(pools, key=len).pop() for _ in range(count)]
+def _among_left(mix: NDArray[np.float64], left: NDArray[Any]) -> NDArray[np.float64]:
+    """Return a mix among the classes that have examples `left`, or the shares of these if the mix has none of them."""
+    weights = np.where(left > 0, mix, 0.0)
+    if weights.sum() <= 0:
+        weights = left.astype(np.float64)
+    weights /= weights.sum()
+    return weights
 
 
 def _deal(indices: Iterable[int], sizes: Sequence[int]) -> Partition:
@@ -320,99 +410,10 @@ def _what_fits(count: int, users: int, per_user: int) -> str:
     return f"{' or '.join(fitting)} fits" if fitting else "use fewer users and fewer examples per user"
 
 
-def check_alpha(alpha: float) -> None:
+def _check_alpha(alpha: float) -> None:
     """Raise PartitionError if the concentration of a Dirichlet distribution is out of range."""
     if not 0 < alpha < float("inf"):
         raise PartitionError(f"alpha must be greater than 0, not {alpha}")
-
-
-def hsu(labels: NDArray[np.int64], sizes: list[int], *, alpha: float, seed: int) -> list[list[int]]:
-    """Give each user a class mix q ~ Dirichlet(alpha * p), where p is the class mix of the dataset.
-
-    This is the definition of Hsu et al. 2019 (arXiv 1909.06335). With ten equally frequent classes, each concentration
-    is alpha / 10. A class without examples left is drawn no more.
-    """
-    check_alpha(alpha)
-    generator = np.random.default_rng(seed)
-    pools = [generator.permutation(np.flatnonzero(labels == label)).tolist() for label in np.unique(labels)]
-    left = np.array([len(pool) for pool in pools])
-    concentrations = np.maximum(alpha * left / len(labels), 1e-6)
-    partition: list[list[int]] = []
-    for size in sizes:
-        mix = generator.dirichlet(concentrations)
-        chosen: list[int] = []
-        while missing := size - len(chosen):
-            weights = np.where(left > 0, mix, 0.0)
-            if weights.sum() <= 0:
-                weights = left.astype(np.float64)
-            taken = np.minimum(generator.multinomial(missing, weights / weights.sum()), left)
-            for pool, count in zip(pools, taken.tolist(), strict=True):
-                chosen.extend(pool.pop() for _ in range(count))
-            left -= taken
-        partition.append(chosen)
-    return partition
-
-
-def niid_dirichlet(labels: NDArray[np.int64], users: int, per_user: int, *, alpha: float, seed: int) -> list[list[int]]:
-    """Split each class among the users by shares from Dirichlet(alpha), without users far above the average.
-
-    This is the label imbalance by distribution of NIID-Bench (Li et al. 2021, arXiv 2102.02079). Classes are split one
-    after the other. A user who already has the average number of examples gets nothing from further classes. All is
-    drawn again until each user has at least `NIID_MINIMUM` examples.
-
-    Raises PartitionError if `_MAX_DRAWS` draws leave a user with fewer.
-    """
-    check_alpha(alpha)
-    check_mean(per_user)
-    if per_user < NIID_MINIMUM:
-        raise PartitionError(
-            f"niid-dirichlet gives each user at least {NIID_MINIMUM} examples, so the average cannot be {per_user}",
-            hint=f"--examples {NIID_MINIMUM} or more, or dirichlet-split:{alpha:g}",
-        )
-    generator = np.random.default_rng(seed)
-    members = _members(labels, users * per_user, generator)
-    for _ in range(_MAX_DRAWS):
-        ends = _balanced_ends(members, users, per_user, alpha, generator)
-        counts = np.diff(ends, axis=1, prepend=0).sum(axis=0)
-        if counts.min() >= NIID_MINIMUM:
-            break
-    else:
-        raise PartitionError(
-            f"{_MAX_DRAWS} draws with alpha {alpha:g} gave some user fewer than {NIID_MINIMUM} examples",
-            hint="use a larger alpha, more examples per user or fewer users",
-        )
-    _check_largest(int(counts.max()))
-    return _dealt(members, [own[:-1] for own in ends], users)
-
-
-def label_quantity(labels: NDArray[np.int64], users: int, per_user: int, *, classes: int, seed: int) -> list[list[int]]:
-    """Give each user `classes` classes, and split each class equally among the users who have it.
-
-    This is the label imbalance by quantity of NIID-Bench (Li et al. 2021, arXiv 2102.02079), which its tables call
-    "#C = 2". The first class of user i is class i modulo the number of classes, and the others are random. Users
-    therefore have unequal numbers of examples. Examples of a class that no user has are left out.
-
-    Raises PartitionError if a user would have no examples or too many.
-    """
-    check_mean(per_user)
-    generator = np.random.default_rng(seed)
-    members = _members(labels, users * per_user, generator)
-    if not 1 <= classes <= len(members):
-        raise PartitionError(f"users cannot have {classes} of {len(members)} classes")
-    owners: list[list[int]] = [[] for _ in members]
-    for user in range(users):
-        first = user % len(members)
-        others = np.delete(np.arange(len(members)), first)
-        for label in (first, *generator.choice(others, classes - 1, replace=False).tolist()):
-            owners[label].append(user)
-    partition: list[list[int]] = [[] for _ in range(users)]
-    for own, indices in zip(owners, members, strict=True):
-        for user, part in zip(own, np.array_split(indices, max(1, len(own))), strict=False):
-            partition[user].extend(part.tolist())
-    _check_largest(max(map(len, partition)))
-    if not all(partition):
-        raise PartitionError("some users would have no examples", hint="use more examples per user or fewer users")
-    return partition
 
 
 def _members(labels: NDArray[np.int64], count: int, generator: np.random.Generator) -> list[NDArray[np.int64]]:
@@ -438,9 +439,9 @@ def _balanced_ends(
     return ends
 
 
-def _dealt(members: list[NDArray[np.int64]], ends: list[NDArray[np.int64]], users: int) -> list[list[int]]:
+def _dealt(members: list[NDArray[np.int64]], ends: list[NDArray[np.int64]], users: int) -> Partition:
     """Cut the examples of each class at the given ends, and return the examples of each user."""
-    partition: list[list[int]] = [[] for _ in range(users)]
+    partition: Partition = [[] for _ in range(users)]
     for indices, own in zip(members, ends, strict=True):
         for chosen, part in zip(partition, np.split(indices, own), strict=True):
             chosen.extend(part.tolist())
@@ -470,7 +471,7 @@ def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
     Raises PartitionError if the distribution is unknown, or if its exponent or the average is out of range. Raises
     ValueError if the exponent is not a number.
     """
-    check_mean(mean)
+    _check_mean(mean)
     if not sizes:
         return [mean] * users
     number = np.arange(1, users + 1, dtype=np.float64)
@@ -488,17 +489,17 @@ def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
                 raise PartitionError(f"the exponent of power-law must be above 0 and at most 10, not {argument}")
             weights = number**-exponent
         case _:
-            raise PartitionError(f"unknown sizes {sizes!r}", hint=f"use {SIZES}")
-    return [int(size) for size in within_bounds(weights, users * mean)]
+            raise PartitionError(f"unknown sizes {sizes!r}", hint=f"use {_SIZES}")
+    return [int(size) for size in _within_bounds(weights, users * mean)]
 
 
-def check_mean(mean: int) -> None:
+def _check_mean(mean: int) -> None:
     """Raise PartitionError if the average number of examples per user is out of range."""
     if not 1 <= mean <= MAX_IMAGES_PER_USER:
         raise PartitionError(f"a user can have 1 to {MAX_IMAGES_PER_USER} examples, not {mean}")
 
 
-def within_bounds(weights: NDArray[np.float64], total: int) -> NDArray[np.int64]:
+def _within_bounds(weights: NDArray[np.float64], total: int) -> NDArray[np.int64]:
     """Return whole numbers from 1 to `MAX_IMAGES_PER_USER` with the sum `total`, nearly in proportion to `weights` [n].
 
     Numbers at a bound are clipped, and the others are scaled to keep the sum. `total` must be between n and

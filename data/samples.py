@@ -12,10 +12,10 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
-from fedbus.data.dataset import ImageEntry, load_dataset
+from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import SourceMissingError
 from fedbus.data.examples import Examples, with_classes
-from fedbus.data.fashion_mnist import CLASSES, DEFAULT_SOURCE, HELD_OUT, USERS, load_split
+from fedbus.data.fashion_mnist import DEFAULT_SOURCE, HELD_OUT, NOTICE, USERS, split_examples
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.text_examples import hold_out_ends, windows
 from fedbus.data.tokens import open_tokenizer
@@ -45,15 +45,14 @@ def fashion_vectors(source: Path = DEFAULT_SOURCE) -> Sample:
     default folder. Otherwise, the 4,000 images that come with fedbus are used.
     """
     if source.is_dir():
-        parts = [_split(name, source) for name in ("train", "test")]
+        parts = [split_examples(name, source) for name in ("train", "test")]
     else:
         bundled = [load_dataset(folder) for folder in (USERS, HELD_OUT)]
         parts = [Examples(dataset.images, dataset.manifest.images, dataset.classes) for dataset in bundled]
     users, held_out = (
         replace(part, values=part.values.reshape(len(part), -1).astype(np.float32) / np.float32(255)) for part in parts
     )
-    notice = "Fashion-MNIST, Copyright (c) 2017 Zalando SE, https://tech.zalando.com; MIT License"
-    return Sample("fashion-mnist vectors", "MIT", notice, users, held_out)
+    return Sample("fashion-mnist vectors", "MIT", NOTICE, users, held_out)
 
 
 def python_text(library: Path | None = None) -> Sample:
@@ -94,15 +93,6 @@ def write_images(out: Path) -> list[Path]:
 VECTORS = "vectors"
 SAMPLES = {VECTORS: fashion_vectors, "text": python_text}
 """Functions that return a sample dataset, by its name in ``fedbus data sample``."""
-
-
-def _split(name: str, source: Path) -> Examples:
-    split = load_split(name, source)
-    entries = [
-        ImageEntry(id=f"{name}-{index:05d}", source=f"{name} image {index}", label=CLASSES[label])
-        for index, label in enumerate(split.labels.tolist())
-    ]
-    return Examples(split.images, entries, CLASSES)
 
 
 def _docstrings(library: Path) -> Texts:

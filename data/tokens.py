@@ -14,8 +14,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.bus.process.installation import install_command
-from fedbus.data.errors import SourceMissingError, TextError
+from fedbus.data.errors import SourceMissingError, TextError, importing
 from fedbus.data.file_access import read_text
 
 PADDING = -1
@@ -37,7 +36,7 @@ The time and memory that a model needs grow at least with the length, and the fi
 of a message. A word has about 1.3 tokens in common vocabularies.
 """
 MAX_BYTES = 512
-"""The same for texts whose tokens are bytes. This is about as much text."""
+"""Largest default length of a text whose tokens are bytes. This is about as much text as `MAX_TOKENS`."""
 _ENTIRE = 0.95
 """Share of the texts that the default length does not cut."""
 _STEP = 16
@@ -73,17 +72,13 @@ def open_tokenizer(source: Path | None = None) -> Tokenizer:
     """
     if source is None:
         return Tokenizer(BYTES, lambda text: np.frombuffer(text.encode(), np.uint8).astype(np.int32), _encode_bytes)
-    try:
+    with importing("the library tokenizers", "reading a tokenizer.json", "export"):
         import tokenizers
-    except ImportError as error:
-        raise SourceMissingError(
-            "reading a tokenizer.json needs the library tokenizers", hint=install_command("fedbus[export]")
-        ) from error
     file = source / TOKENIZER_NAME if source.is_dir() else source
     is_on_hub = _HUB_NAME.fullmatch(source.as_posix()) and not source.exists() and source.suffix != ".json"
     try:
         if is_on_hub:
-            file = download_tokenizer(source.as_posix())
+            file = _download_tokenizer(source.as_posix())
         elif not file.exists() and any((source / name).is_file() for name in VOCABULARIES):
             file = converted_tokenizer(str(source))
         loaded = tokenizers.Tokenizer.from_str(read_text(file))
@@ -151,13 +146,8 @@ def converted_tokenizer(source: str) -> Path:
 
     Raises SourceMissingError without the library transformers, whose own exceptions pass through.
     """
-    try:
+    with importing("the library transformers", f"converting the tokenizer of {source}", "export"):
         from transformers import AutoTokenizer
-    except ImportError as error:
-        raise SourceMissingError(
-            f"converting the tokenizer of {source} needs the library transformers",
-            hint=install_command("fedbus[export]"),
-        ) from error
     tokenizer = AutoTokenizer.from_pretrained(source, trust_remote_code=False)
     file = Path(tempfile.mkdtemp()) / "converted.json"
     atexit.register(shutil.rmtree, file.parent, ignore_errors=True)
@@ -165,14 +155,14 @@ def converted_tokenizer(source: str) -> Path:
     return file
 
 
-def download_tokenizer(name: str) -> Path:
+def _download_tokenizer(name: str) -> Path:
     """Return the `tokenizer.json` of a model on the hub, or else its converted vocabulary."""
     # The library tokenizers depends on this one.
     from huggingface_hub import file_exists, hf_hub_download
     from huggingface_hub.errors import EntryNotFoundError
 
     try:
-        return Path(hf_hub_download(name, "tokenizer.json"))
+        return Path(hf_hub_download(name, TOKENIZER_NAME))
     except EntryNotFoundError:
         if not any(file_exists(name, vocabulary) for vocabulary in VOCABULARIES):
             raise

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.data.errors import TableError
+from fedbus.data.errors import TableError, incomplete_table
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import quoted
 
@@ -54,8 +54,8 @@ def read_arff(source: str, text: str) -> Table:
     attributes, label = _header(source, lines)
     rows = list(lines)
     if not rows:
-        raise TableError(f"{source} has no rows below @data", hint="check that the file was saved completely")
-    check_size(source, len(rows), len(attributes))
+        raise incomplete_table(source, "rows below @data")
+    _check_size(source, len(rows), len(attributes))
     # A sparse row leaves out zeros, and the first value of nominal attributes.
     cells = np.tile(np.array([(*values, "0")[0] for _, values in attributes], object), (len(rows), 1))
     for row, (number, line) in zip(cells, rows, strict=True):
@@ -105,7 +105,7 @@ def _header(source: str, lines: Iterator[tuple[int, str]]) -> tuple[list[_Attrib
         name, type_ = _text(match["name"]), match["type"]
         attributes[name] = _Attribute(name, tuple(_cells(type_[1 : type_.rindex("}")])) if type_[0] == "{" else ())
     if not attributes:
-        raise TableError(f"{source} has no @attribute", hint="check that the file was saved completely")
+        raise incomplete_table(source, "@attribute")
     *_, last = attributes.values()
     return list(attributes.values()), output if output in attributes else last.name if last.values else None
 
@@ -141,7 +141,7 @@ def _text(cell: str) -> str:
     return "" if cell in ("?", "<null>") else cell
 
 
-def check_size(source: str, rows: int, columns: int) -> None:
+def _check_size(source: str, rows: int, columns: int) -> None:
     """Raise TableError if a table is too large with its zeros written out."""
     if columns > MAX_COLUMNS or rows * columns > MAX_CELLS:
         raise TableError(
@@ -175,7 +175,7 @@ def read_libsvm(source: str, text: str) -> Table:
         rows.append((pairs[::2].astype(np.int32), pairs[1::2]))
     last = max(int(indices.max(initial=0)) for indices, _ in rows)
     first = min(int(indices.min(initial=1)) for indices, _ in rows)
-    check_size(source, len(rows), last + 1 - first)
+    _check_size(source, len(rows), last + 1 - first)
     values = np.zeros((last + 1, len(rows)))
     for row, (indices, numbers) in enumerate(rows):
         values[indices, row] = numbers

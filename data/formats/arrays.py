@@ -28,7 +28,7 @@ from numpy.typing import NDArray
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import install_command
 from fedbus.data.errors import SourceMissingError, TableError
-from fedbus.data.file_access import MAX_RATIO
+from fedbus.data.file_access import MAX_RATIO, beginning
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
 from fedbus.data.wording import size_text
 
@@ -58,8 +58,8 @@ def array_format(path: Path) -> Format | None:
         return None
     if found := _ENDINGS.get(path.suffix.lower()):
         return found
-    with suppress(OSError), path.open("rb") as stream:
-        start = stream.read(8)
+    with suppress(OSError):
+        start = beginning(path)
         if _PICKLE.fullmatch(path.name.lower()) or re.match(rb"\x80[\x02-\x05]", start):
             return "pickle"
         return next((name for mark, name in _STARTS.items() if start.startswith(mark)), None)
@@ -80,16 +80,16 @@ def read_arrays(path: Path) -> Arrays:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             found.add("", _READERS[format_](path, found))
-    except ForeignObjectError as error:
+    except _ForeignObjectError as error:
         raise TableError(
             f"cannot read {path}: the {format_} file has Python objects ({error}), and loading them can run any code",
-            hint=f"if you trust the file, {conversion(path, format_, str(error))}",
+            hint=f"if you trust the file, {_conversion(path, format_, str(error))}",
         ) from error
     except ImportError as error:
         raise SourceMissingError(
             f"reading the {format_} file {path} needs {error.name}",
             hint=f"{install_command('fedbus[export]' if format_ == 'PyTorch' else str(error.name))}; or where "
-            f"{error.name} is installed, {conversion(path, format_)}",
+            f"{error.name} is installed, {_conversion(path, format_)}",
         ) from error
     except FedbusError:
         raise
@@ -142,7 +142,7 @@ class _Collector:
     def _array(self, value: Any) -> NDArray[Any]:
         # A small file can refer to one large value many times, so every use counts.
         self._spend(_OVERHEAD)
-        if isinstance(value, PickledArray):
+        if isinstance(value, _PickledArray):
             value = value.restore()
         if isinstance(value, np.ndarray) and value.dtype == object:
             value = value.tolist()
@@ -201,7 +201,7 @@ def _read_numpy(path: Path, found: _Collector) -> Any:
             return dict(content)
     except ValueError as error:
         if "allow_pickle" in str(error):
-            raise ForeignObjectError("arrays of the type object") from error
+            raise _ForeignObjectError("arrays of the type object") from error
         raise
 
 
@@ -211,8 +211,8 @@ def _read_pickle(path: Path, found: _Collector) -> Any:
         with gzip.open(path) as stream:
             while stream.read(_BLOCK):
                 found.check(stream.tell())
-        return load_pickle(gzip.decompress(path.read_bytes()))
-    return load_pickle(path.read_bytes())
+        return _load_pickle(gzip.decompress(path.read_bytes()))
+    return _load_pickle(path.read_bytes())
 
 
 def _read_torch(path: Path, found: _Collector) -> Any:
@@ -223,7 +223,7 @@ def _read_torch(path: Path, found: _Collector) -> Any:
         content = torch.load(path, map_location="cpu", weights_only=True)
     except pickle.UnpicklingError as error:
         if named := re.search(r"GLOBAL (\S+)", str(error)):
-            raise ForeignObjectError(named[1]) from error
+            raise _ForeignObjectError(named[1]) from error
         raise ValueError("it is damaged") from error
     if isinstance(content, Mapping) and any(str(name).endswith(("weight", "state_dict")) for name in content):
         raise TableError(f"{path} has the weights of a model, not examples", hint="see fedbus artifacts build --help")
@@ -235,7 +235,7 @@ def _read_hdf5(path: Path, found: _Collector) -> Any:
 
     def visit(name: str, item: Any) -> None:
         if "pandas_type" in item.attrs:
-            raise TableError(f"{path} is an HDF5 file of pandas", hint=conversion(path, "HDF5", "pandas"))
+            raise TableError(f"{path} is an HDF5 file of pandas", hint=_conversion(path, "HDF5", "pandas"))
         # Links are not visited. Virtual and external arrays would read other files of this machine, too.
         if isinstance(item, h5py.Dataset) and item.shape and not name.startswith("#"):
             if item.is_virtual or item.external:
@@ -281,11 +281,11 @@ _READERS = {
 }
 
 
-class ForeignObjectError(pickle.UnpicklingError):
+class _ForeignObjectError(pickle.UnpicklingError):
     """A pickle has an object that only the code of its class can restore. The message is the name of the class."""
 
 
-class PickledArray:
+class _PickledArray:
     """A numpy array as a pickle describes it."""
 
     def __init__(self, shape: Any = (), dtype: Any = None, fortran: Any = False, content: Any = b"") -> None:
@@ -297,12 +297,12 @@ class PickledArray:
     def restore(self) -> NDArray[Any] | list[Any]:
         """Return the array, or the list of its values if they are Python objects.
 
-        Raises ValueError if it is damaged, and ForeignObjectError if it has Python objects and several axes.
+        Raises ValueError if it is damaged, and _ForeignObjectError if it has Python objects and several axes.
         """
         shape, dtype, fortran, content = self._state
         if isinstance(content, list):
             if len(shape) > 1:
-                raise ForeignObjectError("arrays of the type object")
+                raise _ForeignObjectError("arrays of the type object")
             return content
         if not isinstance(dtype, _PickledType):
             raise ValueError("an array has no type")
@@ -330,11 +330,11 @@ class _Unpickler(pickle.Unpickler):
         # A pickle can set attributes of what this returns, so each call creates another function.
         match module.replace("numpy._core", "numpy.core"), name:
             case ("numpy.core.multiarray", "_reconstruct") | ("numpy", "ndarray"):
-                return lambda *_: PickledArray()
+                return lambda *_: _PickledArray()
             case "numpy.core.multiarray", "scalar":
-                return lambda dtype, content: PickledArray((), dtype, False, content)
+                return lambda dtype, content: _PickledArray((), dtype, False, content)
             case "numpy.core.numeric", "_frombuffer":
-                return lambda content, dtype, shape, order: PickledArray(shape, dtype, order == "F", content)
+                return lambda content, dtype, shape, order: _PickledArray(shape, dtype, order == "F", content)
             case "numpy", "dtype":
                 return lambda name, *_: _PickledType(name)
             case "_codecs", "encode":
@@ -342,13 +342,13 @@ class _Unpickler(pickle.Unpickler):
                 return lambda text, _: text
             case "collections", "OrderedDict":
                 return lambda: {}
-        raise ForeignObjectError(f"{module}.{name}")
+        raise _ForeignObjectError(f"{module}.{name}")
 
 
-def load_pickle(content: bytes) -> Any:
-    """Return the content of a pickle of Python 2 or 3, with a `PickledArray` for each array.
+def _load_pickle(content: bytes) -> Any:
+    """Return the content of a pickle of Python 2 or 3, with a `_PickledArray` for each array.
 
-    Raises ForeignObjectError if it has other objects, and various built-in exceptions if it is damaged or too large.
+    Raises _ForeignObjectError if it has other objects, and various built-in exceptions if it is damaged or too large.
     """
     # Python reserves memory for any length or index that a pickle claims, so the claims are checked first.
     for step, (instruction, argument, _) in enumerate(pickletools.genops(content)):
@@ -363,14 +363,14 @@ def _as_bytes(content: Any) -> Any:
     return content.encode("latin-1") if isinstance(content, str) else content
 
 
-def conversion(path: Path, format_: str, objects: str = "") -> str:
+def _conversion(path: Path, format_: Format, objects: str = "") -> str:
     """Return a hint with three statements of Python that write an NPZ file, or a CSV file for a data frame.
 
     They form one shell command, because errors are printed as one line.
 
     Args:
         path: the file to convert.
-        format_: its format, from `fedbus.data.formats.arrays.array_format`.
+        format_: its format.
         objects: the class of its content, such as "pandas.DataFrame", if only code can restore it.
     """
     file, is_frame = json.dumps(str(path), ensure_ascii=False), objects.startswith("pandas")

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.errors import TableError
-from fedbus.data.file_access import decode
+from fedbus.data.errors import TableError, incomplete_table
+from fedbus.data.file_access import short_text
 from fedbus.data.formats.layout import SAMPLE_ROWS, find_layout, tidy_table
 from fedbus.data.tables.marks import is_gap, is_value
 from fedbus.data.tables.table import Table
@@ -28,7 +28,7 @@ from fedbus.data.wording import count_of, quoted
 
 _SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[;,\t]*\n')
 """First line that names the separator for Excel."""
-BLANKS = " "
+_BLANKS = " "
 """Separator of tables whose columns are aligned with any number of blanks and tabs."""
 _SEPARATORS = "\t;|,"
 """Separators, the rarest in ordinary text first. Of two that fit equally, the first is chosen."""
@@ -42,7 +42,7 @@ _REGULAR = 0.8
 _PEEKED = 50_000
 """Characters in which numbers and labels are looked for."""
 Verdict = Literal["table", "unclear", "text"]
-_MAX_BYTES = 1 << 22
+_NAMES_BYTES = 1 << 22
 """Maximum size of a file of names. Larger files are something else, and are ignored."""
 _ENTRY = re.compile(r"(?P<name>[^:]+):(?P<values>.+)")
 
@@ -57,23 +57,23 @@ def read_delimited(source: str, text: str) -> Table:
     if named:
         # An empty line keeps the numbers of the rows.
         text = f"\n{text[named.end() :]}"
-    dialect = Dialect(named[1]) if named else find_dialect(text)
+    dialect = _Dialect(named[1]) if named else _find_dialect(text)
     if '"' in text:
         dialect = _check_quotes(source, text, dialect)
-    layout = find_layout(sample(text, dialect))
+    layout = find_layout(_sample(text, dialect))
     if layout is None:
-        raise TableError(f"{source} has no rows", hint="check that the file was saved completely")
+        raise incomplete_table(source)
     if named:
         layout = replace(layout, notes=(f"row 1 names the separator {named[1]!r}", *layout.notes))
-    body, width = after_rows(text, dialect, layout.first), len(layout.names)
+    body, width = _after_rows(text, dialect, layout.first), len(layout.names)
     columns = _parse(body, dialect, width)
     if columns is None:
         widest = _check_widths(source, text, dialect, width)
         columns = _parse(body, dialect, widest) or []
-    return tidy_table(source, columns[:width], layout, row=layout.first + 1, commas=dialect.separator == ",")
+    return tidy_table(source, columns[:width], layout, commas=dialect.separator == ",")
 
 
-def _parse(text: str, dialect: Dialect, width: int) -> list[NDArray[Any]] | None:
+def _parse(text: str, dialect: _Dialect, width: int) -> list[NDArray[Any]] | None:
     """Return the first `width` columns of a text without a header, or None if a row has more cells."""
     import pandas
 
@@ -83,7 +83,7 @@ def _parse(text: str, dialect: Dialect, width: int) -> list[NDArray[Any]] | None
         try:
             frame = pandas.read_csv(
                 io.BytesIO(text.encode("utf-8", "surrogatepass")),
-                sep=r"\s+" if dialect.separator == BLANKS else dialect.separator,
+                sep=r"\s+" if dialect.separator == _BLANKS else dialect.separator,
                 quoting=dialect.quoting,
                 header=None,
                 names=range(width),
@@ -99,12 +99,12 @@ def _parse(text: str, dialect: Dialect, width: int) -> list[NDArray[Any]] | None
     return [frame[column].to_numpy(object) for column in range(width)]
 
 
-def _check_quotes(source: str, text: str, dialect: Dialect) -> Dialect:
+def _check_quotes(source: str, text: str, dialect: _Dialect) -> _Dialect:
     """Return the dialect, without quotes if tabs separate the cells and quotes are ordinary characters.
 
     Raises TableError for a quote that is not closed, because it would join all rows up to the next quote.
     """
-    reader = rows_in(text, dialect, strict=True)
+    reader = _rows_in(text, dialect, strict=True)
     number, line = 0, 0
     while True:
         number, line = number + 1, reader.line_num
@@ -119,17 +119,17 @@ def _check_quotes(source: str, text: str, dialect: Dialect) -> Dialect:
         else:
             continue
         if dialect.separator == "\t":
-            return Dialect("\t", quoted=False)
+            return _Dialect("\t", quoted=False)
         raise TableError(
             f"{source}, row {number}: a cell begins with a quote that is not closed",
             hint='delete the quote ("), or add one at the end of the cell',
         )
 
 
-def _check_widths(source: str, text: str, dialect: Dialect, width: int) -> int:
+def _check_widths(source: str, text: str, dialect: _Dialect, width: int) -> int:
     """Return the largest number of cells in a row. Raise TableError if a cell beyond `width` is not empty."""
     widest = width
-    for number, row in enumerate(rows_in(text, dialect), 1):
+    for number, row in enumerate(_rows_in(text, dialect), 1):
         widest = max(widest, len(row))
         if any(map(str.strip, row[width:])):
             raise TableError(
@@ -143,7 +143,7 @@ if TYPE_CHECKING:
     from _csv import Reader
 
 
-class Dialect(NamedTuple):
+class _Dialect(NamedTuple):
     """The separator of the cells, and whether a cell in double quotes may contain it."""
 
     separator: str
@@ -155,7 +155,7 @@ class Dialect(NamedTuple):
         return csv.QUOTE_MINIMAL if self.quoted else csv.QUOTE_NONE
 
 
-def rows_in(text: str, dialect: Dialect, *, strict: bool = False) -> Reader:
+def _rows_in(text: str, dialect: _Dialect, *, strict: bool = False) -> Reader:
     """Yield the rows of a text. Empty lines are empty rows.
 
     With `strict`, raise csv.Error for a quote that is not closed, or that closes within a cell.
@@ -163,12 +163,12 @@ def rows_in(text: str, dialect: Dialect, *, strict: bool = False) -> Reader:
     # A cell may have the text of a whole book, which exceeds Python's default limit.
     csv.field_size_limit(max(len(text), csv.field_size_limit()))
     lines = (line[0] for line in _LINE.finditer(text))
-    if dialect.separator == BLANKS:
+    if dialect.separator == _BLANKS:
         lines = (" ".join(line.split()) for line in lines)
     return csv.reader(lines, delimiter=dialect.separator, quoting=dialect.quoting, strict=strict)
 
 
-def after_rows(text: str, dialect: Dialect, count: int) -> str:
+def _after_rows(text: str, dialect: _Dialect, count: int) -> str:
     """Return the text after its first `count` rows. A row may have several lines."""
     position = 0
 
@@ -183,10 +183,10 @@ def after_rows(text: str, dialect: Dialect, count: int) -> str:
     return text[position:]
 
 
-def sample(text: str, dialect: Dialect) -> list[list[str]]:
+def _sample(text: str, dialect: _Dialect) -> list[list[str]]:
     """Return the first rows. Empty lines above them do not count."""
     empty = next((index for index, sign in enumerate(text) if sign != "\n"), 0)
-    return list(islice(rows_in(text, dialect), empty + SAMPLE_ROWS))
+    return list(islice(_rows_in(text, dialect), empty + SAMPLE_ROWS))
 
 
 def without_comments(text: str) -> tuple[str, tuple[str, ...]]:
@@ -205,19 +205,19 @@ def without_comments(text: str) -> tuple[str, tuple[str, ...]]:
     if not "".join(lines).strip():
         return text, ()
     below = text[sum(map(len, lines)) :]
-    dialect = find_dialect(below)
+    dialect = _find_dialect(below)
     rows = _filled(below, dialect)
     width = _usual_width(rows)[0]
 
     def fits(line: str) -> bool:
-        return width > 1 and len(next(rows_in(line, dialect))) == width
+        return width > 1 and len(next(_rows_in(line, dialect))) == width
 
     kept = ""
     # Cells such as the colour #ff0000 are no comments.
-    while lines and dialect.separator != BLANKS and re.match(r"[#%|]\S", lines[-1]) and fits(lines[-1]):
+    while lines and dialect.separator != _BLANKS and re.match(r"[#%|]\S", lines[-1]) and fits(lines[-1]):
         kept = lines.pop() + kept
     if lines and not kept and rows and any(map(is_value, rows[0])):
-        header = lines[-1].lstrip("#% ") if dialect.separator == BLANKS else lines[-1]
+        header = lines[-1].lstrip("#% ") if dialect.separator == _BLANKS else lines[-1]
         if fits(header) and not any(map(is_value, header.split())):
             kept, lines = header, lines[:-1]
     comments = [line.strip() for line in lines if line.strip()]
@@ -225,19 +225,19 @@ def without_comments(text: str) -> tuple[str, tuple[str, ...]]:
     return "\n" * len(lines) + kept + below, notes
 
 
-def find_dialect(text: str) -> Dialect:
+def _find_dialect(text: str) -> _Dialect:
     """Return the dialect in which most rows have the same number of cells, and cells look like values or words."""
-    scores = {separator: _score(text, Dialect(separator)) for separator in _SEPARATORS}
+    scores = {separator: _score(text, _Dialect(separator)) for separator in _SEPARATORS}
     best = max(scores, key=lambda separator: scores[separator])
     # Some tables of numbers are aligned with blanks, and only their last column follows a tab.
     if scores[best] == 0 or (best == "\t" and re.match(r"\s*\S+  +\S+  +\S", text)):
-        blanks = Dialect(BLANKS)
+        blanks = _Dialect(_BLANKS)
         # R writes no name above the names of the rows, so its header has one cell less.
         rows = _filled(text.lstrip().partition("\n")[2], blanks)
         width, count = _usual_width(rows)
         if width > 1 and count > 0.9 * len(rows) and (_share_of_values(rows) > 0.5 or _has_columns(rows)):
             return blanks
-    return Dialect(best if scores[best] else ",")
+    return _Dialect(best if scores[best] else ",")
 
 
 def judge(text: str) -> Verdict:
@@ -246,7 +246,7 @@ def judge(text: str) -> Verdict:
     The rows of a table have the same number of cells, except for the first one and a few mistakes. Commas and blanks
     are common in prose, so the cells between them must also look like columns.
     """
-    dialect = find_dialect(text)
+    dialect = _find_dialect(text)
     rows = _filled(text, dialect)
     width, count = _usual_width(rows)
     regular = [row for row in rows if len(row) == width]
@@ -264,21 +264,26 @@ def judge(text: str) -> Verdict:
 
 def begins_with_labels(text: str) -> bool:
     """Return whether each line has one of a few labels, a blank and words, and no separator makes columns of them."""
-    lines = {line.strip() for line in text[:_PEEKED].split("\n")[:-1] if line.strip()}
+    lines = _first_lines(text)
     found = [match for line in lines if (match := LABELLED.fullmatch(line))]
     labels = [match["label"] for match in found if any(map(str.isalpha, match["text"]))]
     # The first words of prose in small letters recur too, but less often.
     repeats = 10 if any(map(str.isalpha, labels)) else 3
     if len(labels) <= 0.9 * len(lines) or not 2 <= len({*labels}) <= len(labels) / repeats:
         return False
-    rows = _filled(text, find_dialect(text))
+    rows = _filled(text, _find_dialect(text))
     width, count = _usual_width(rows)
     return width == 1 or count < _REGULAR * len(rows)
 
 
-def _filled(text: str, dialect: Dialect) -> list[list[str]]:
+def _first_lines(text: str) -> set[str]:
+    """Return the distinct lines at the beginning of a text, without empty ones and the last, which may be cut."""
+    return {line.strip() for line in text[:_PEEKED].split("\n")[:-1] if line.strip()}
+
+
+def _filled(text: str, dialect: _Dialect) -> list[list[str]]:
     """Return the first rows that are not empty."""
-    return [row for row in sample(text, dialect) if any(map(str.strip, row))]
+    return [row for row in _sample(text, dialect) if any(map(str.strip, row))]
 
 
 def _usual_width(rows: list[list[str]]) -> tuple[int, int]:
@@ -302,7 +307,7 @@ def _has_columns(rows: list[list[str]]) -> bool:
 
 def _has_labels(text: str) -> bool:
     """Return whether one of a few words begins or ends each line, as in `spam,Win now, or lose`."""
-    lines = {line.strip() for line in text[:_PEEKED].split("\n")[:-1] if line.strip()}
+    lines = _first_lines(text)
     for pattern in (r"^([\w+-]+)[,;|\t]", r"^([-+]?\d+) ", r"[,;|\t@]\s*([\w+-]+)$"):
         labels = [match[1] for line in lines if (match := re.search(pattern, line))]
         if len(labels) > 0.9 * len(lines) and 2 <= len({*labels}) <= len(labels) / 3:
@@ -315,7 +320,7 @@ def _share_of_values(rows: list[list[str]]) -> float:
     return sum(map(is_value, cells)) / max(1, len(cells))
 
 
-def _score(text: str, dialect: Dialect) -> float:
+def _score(text: str, dialect: _Dialect) -> float:
     """Return how well a separator fits: 0 if it splits no row, and 1 if all rows have the same number of clean cells.
 
     A cell is clean if it is a value, or has none of the other separators.
@@ -337,7 +342,7 @@ def with_names(table: Table, path: Path) -> Table:
     """
     files = [path.with_suffix(ending) for ending in (".names", ".c45-names")] if table.numbered else []
     for file in files:
-        _, *lines = _lines(file) or [""]
+        _, *lines = _name_lines(file) or [""]
         entries = {match["name"].strip(): match["values"] for line in lines if (match := _ENTRY.fullmatch(line))}
         names = [*entries, "class"]
         if len(lines) == len(entries) and len(set(names)) == len(names) == len(table.columns):
@@ -349,12 +354,8 @@ def with_names(table: Table, path: Path) -> Table:
     return table
 
 
-def _lines(file: Path) -> list[str]:
+def _name_lines(file: Path) -> list[str]:
     """Return the lines of a file without comments and empty lines, or none if it cannot be read."""
-    try:
-        text = decode(file.read_bytes()).text if file.is_file() and file.stat().st_size <= _MAX_BYTES else ""
-    except (OSError, UnicodeError):
-        return []
     # A list of values may continue on the next line.
-    text = re.sub(r",[ \t]*\n", ",", re.sub(r"\|.*", "", text))
+    text = re.sub(r",[ \t]*\n", ",", re.sub(r"\|.*", "", short_text(file, _NAMES_BYTES)))
     return [line.strip() for line in text.split("\n") if line.strip()]

@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import Any
 
 from fedbus.data.errors import TableError
-from fedbus.data.formats.layout import SAMPLE_ROWS, find_layout
-from fedbus.data.tables.table import Table, as_column, as_text
+from fedbus.data.formats.layout import layout_of_cells
+from fedbus.data.tables.table import Table, as_column
 
 _LAYOUTS = 'write a list of records, such as [{"age": 30, "label": "a"}, …], or one record per line'
-USER = "user"
+_USER = "user"
 """Name of the column with the users of a LEAF dataset."""
 
 
@@ -78,7 +78,7 @@ def _flat(record: Mapping[str, Any], above: str = "") -> dict[str, Any]:
 
 def _rows(source: str, rows: Sequence[Any]) -> Table:
     """Return a table of lists of cells, of which the first may be the header."""
-    layout = find_layout([[as_text(cell) or "" for cell in row] for row in rows[:SAMPLE_ROWS]])
+    layout = layout_of_cells(rows)
     width = len(layout.names) if layout else 0
     if layout is None or any(len(row) != width for row in rows[layout.first :]):
         raise TableError(f"{source} has rows of unequal length", hint=_LAYOUTS)
@@ -116,8 +116,8 @@ def _leaf(source: str, users: Sequence[str], data: Mapping[str, Any]) -> Table:
                 owners += [str(user)] * len(x)
             case _:
                 raise TableError(f"{source}: the user {user!r} has no lists x and y of equal length")
-    table = _table(source, {"x": inputs, "y": labels, USER: owners})
-    return replace(table, user=USER)
+    table = _table(source, {"x": inputs, "y": labels, _USER: owners})
+    return replace(table, user=_USER)
 
 
 def _table(source: str, columns: Mapping[str, Sequence[Any]], numbers: Sequence[int] = ()) -> Table:

@@ -15,10 +15,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.errors import TableError
+from fedbus.data.errors import incomplete_table
 from fedbus.data.tables.marks import is_gap, is_index, is_value, plain
 from fedbus.data.tables.notation import has_unit, is_date, numbers_in
-from fedbus.data.tables.table import Table
+from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import count_of, quoted
 
 _STEPS = 9
@@ -84,6 +84,11 @@ def find_layout(rows: Sequence[Sequence[str]]) -> Layout | None:
     if repeated := [name for name in names if name not in nameless and name not in map(_one_line, header)]:
         notes.append(f"several columns have the same name, so they were numbered: {quoted(repeated[0])}")
     return Layout(first, names, nameless, tuple(header), tuple(notes))
+
+
+def layout_of_cells(rows: Sequence[Sequence[Any]]) -> Layout | None:
+    """Find the header in rows whose cells have types, as in JSON and spreadsheets. Return `None` if all are empty."""
+    return find_layout([[as_text(cell) or "" for cell in row] for row in rows[:SAMPLE_ROWS]])
 
 
 def _is_title(rows: Sequence[Sequence[str]]) -> bool:
@@ -207,17 +212,10 @@ def _one_line(name: str) -> str:
     return " ".join(plain(name).split())
 
 
-def tidy_table(
-    source: str, columns: Sequence[NDArray[Any]], layout: Layout, *, row: int, commas: bool = False
-) -> Table:
-    """Return a table of columns of cells below a header.
+def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: Layout, *, commas: bool = False) -> Table:
+    """Return a table of the columns below a header, in which empty cells are "" or None.
 
-    Args:
-        source: path of the file, for messages.
-        columns: the cells of each column, with "" or None for empty ones.
-        layout: names of the columns.
-        row: number of the first row in the file.
-        commas: whether commas separate the cells.
+    `source` is the path of the file, for messages. `commas` is true if commas separate its cells.
 
     Raises TableError if no row is left.
     """
@@ -232,11 +230,11 @@ def tidy_table(
         kept[repeated] = False
         notes.append(f"skipped {count_of(len(repeated), 'repeated header')}")
     if not kept.any():
-        raise TableError(f"{source} has no rows below its header", hint="check that the file was saved completely")
+        raise incomplete_table(source, "rows below its header")
     table = Table(
         source,
         dict(zip(layout.names, columns, strict=True)),
-        numbers=np.arange(row, row + len(kept)),
+        numbers=np.arange(len(kept)) + layout.first + 1,
         nameless=layout.nameless,
         numbered=not layout.header,
         commas=commas,

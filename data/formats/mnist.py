@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import gzip
 import math
 import re
 import struct
-import zlib
 from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.dataset import ImageEntry
-from fedbus.data.errors import IdxError
+from fedbus.data.errors import IdxError, reading
 from fedbus.data.examples import Examples
+from fedbus.data.file_access import UNREADABLE, read_unpacked
 from fedbus.data.formats.part_names import TEST, TRAIN
 from fedbus.data.wording import some_of
 
@@ -31,15 +30,8 @@ def read_idx(path: Path, *, rank: int) -> NDArray[np.uint8]:
     Raises IdxError if the file cannot be read, is not IDX, has another type or rank, has more than 256 MiB, or does not
     have the length that its header gives.
     """
-    try:
-        if path.suffix == ".gz":
-            with gzip.open(path, "rb") as stream:
-                content = stream.read(_MAX_BYTES + 1)
-        else:
-            with path.open("rb") as stream:
-                content = stream.read(_MAX_BYTES + 1)
-    except (OSError, EOFError, zlib.error) as error:
-        raise IdxError(f"cannot read {path}: {error}") from error
+    with reading(path, IdxError, *UNREADABLE):
+        content = read_unpacked(path, _MAX_BYTES + 1)
     if len(content) > _MAX_BYTES:
         raise IdxError(f"{path} has more than {_MAX_BYTES} bytes")
     header = 4 + 4 * rank

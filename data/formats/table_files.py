@@ -5,22 +5,17 @@ Text files may be compressed. Cells that each have a list of numbers, such as th
 
 from __future__ import annotations
 
-import bz2
-import gzip
-import lzma
 import math
 import re
 import zipfile
-import zlib
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.errors import TableError
-from fedbus.data.file_access import decode
+from fedbus.data.errors import TableError, reading
+from fedbus.data.file_access import UNREADABLE, beginning, decode, read_unpacked, unpacked_name
 from fedbus.data.formats.arff_libsvm import is_arff, is_libsvm, read_arff, read_libsvm
 from fedbus.data.formats.arrays import array_format, read_arrays
 from fedbus.data.formats.delimited import (
@@ -39,17 +34,15 @@ from fedbus.data.tables.table import Table, as_column
 
 _Format = Literal["arrays", "parquet", "spreadsheet", "text"]
 _JSON = (".json", ".jsonl", ".ndjson")
-TEXT_ENDINGS = (".csv", ".tsv", ".tab", ".arff", *_JSON)
+_TEXT_ENDINGS = (".csv", ".tsv", ".tab", ".arff", *_JSON)
 """Endings of text files that always are tables."""
-ENDINGS = (*TEXT_ENDINGS, ".npz", ".parquet", ".pq", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
+ENDINGS = (*_TEXT_ENDINGS, ".npz", ".parquet", ".pq", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 """Endings of files that always are tables. Others, such as `.txt` and `.data`, are if their text clearly is one."""
 MAX_BYTES = 1 << 30
 """Maximum bytes of a text file with a table. Preparing a CSV file takes about 20 times as much memory, and a
 JSON file about 10 times."""
 _PEEK_BYTES = 1 << 17
 """Bytes that show whether a text file has a table. Later rows rarely differ."""
-_COMPRESSED: dict[str, Callable[[Path, str], Any]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
-_UNREADABLE = (OSError, EOFError, zlib.error, lzma.LZMAError)
 _RECORDS = re.compile(r'\s*(?:\[\s*)?\{\s*"')
 _FASTTEXT = re.compile(r"__label__(?P<label>\S+)\s+(?!\s|__label__)(?P<text>.*)")
 _NUMBER = r"[-+]?\d[\d.eE+-]*"
@@ -92,28 +85,25 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
         case "arrays":
             return Table(str(path), read_arrays(path))
         case "parquet":
-            return unpack_lists(read_parquet(path))
+            return _unpack_lists(read_parquet(path))
         case "spreadsheet":
-            return unpack_lists(read_spreadsheet(path, sheet=sheet))
-    return unpack_lists(read_text_table(path, encoding=encoding))
+            return _unpack_lists(read_spreadsheet(path, sheet=sheet))
+    return _unpack_lists(_read_text_table(path, encoding=encoding))
 
 
 def _format(path: Path) -> _Format:
     """Return the format of a file by its first bytes. Raise TableError for an archive without a table."""
-    with path.open("rb") as stream:
-        start = stream.read(8)
+    start = beginning(path)
     if start.startswith(b"PAR1"):
         return "parquet"
-    if start == b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1":
+    if start.startswith(b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"):
         return "spreadsheet"
     if array_format(path):
         return "arrays"
     if start.startswith(b"PK\x03\x04"):
-        try:
-            with zipfile.ZipFile(path) as archive:
-                names = archive.namelist()
-        except zipfile.BadZipFile as error:
-            raise TableError(f"cannot read {path}: {error}", hint="download or save it again") from error
+        hint = "download or save it again"
+        with reading(path, TableError, zipfile.BadZipFile, hint=hint), zipfile.ZipFile(path) as archive:
+            names = archive.namelist()
         if any(name.startswith("xl/") or name == "content.xml" for name in names):
             return "spreadsheet"
         raise TableError(f"{path} is an archive", hint="unpack it, and prepare the file or folder in it")
@@ -122,14 +112,14 @@ def _format(path: Path) -> _Format:
 
 def verdict_on(path: Path) -> Verdict:
     """Return whether a text file has a table, has none, or may have one. A file that cannot be read has none."""
-    if _unpacked(path).suffix.lower() in TEXT_ENDINGS:
+    if unpacked_name(path).suffix.lower() in _TEXT_ENDINGS:
         return "table"
     try:
-        start = _read(path, _PEEK_BYTES)
+        start = read_unpacked(path, _PEEK_BYTES)
         # The last line may be incomplete. Characters of UTF-16 have two bytes.
         end = start.rfind(b"\n") & ~1 if len(start) == _PEEK_BYTES else len(start)
         text = decode(start[:end]).text
-    except (*_UNREADABLE, UnicodeError):
+    except (*UNREADABLE, UnicodeError):
         return "text"
     if is_arff(text) or _RECORDS.match(text) or _FASTTEXT.match(text):
         return "table"
@@ -137,27 +127,25 @@ def verdict_on(path: Path) -> Verdict:
     return "table" if is_libsvm(text) else "text" if is_chat(text) else judge(text)
 
 
-def read_text_table(path: Path, *, encoding: str | None = None) -> Table:
+def _read_text_table(path: Path, *, encoding: str | None = None) -> Table:
     """Read the table of a text file. Raise TableError if the file cannot be read, is too large or has no table."""
     try:
-        content = _read(path, MAX_BYTES + 1) if path.stat().st_size <= MAX_BYTES else None
-    except _UNREADABLE as error:
+        content = read_unpacked(path, MAX_BYTES + 1) if path.stat().st_size <= MAX_BYTES else None
+    except UNREADABLE as error:
         raise TableError(f"cannot read {path}: {getattr(error, 'strerror', None) or error}") from error
     if content is None or len(content) > MAX_BYTES:
         raise TableError(
             f"{path} has more than {MAX_BYTES >> 30} GiB", hint="save it as Parquet, or as several files in a folder"
         )
-    try:
+    with reading(path, TableError, UnicodeError, LookupError, hint="name its encoding, such as --encoding cp1250"):
         text, note = decode(content, encoding)
-    except (UnicodeError, LookupError) as error:
-        raise TableError(f"cannot read {path}: {error}", hint="name its encoding, such as --encoding cp1250") from error
     table = _table_of_text(path, text)
     return table.noting(f"{path.name} {note}") if note else table
 
 
 def _table_of_text(path: Path, text: str) -> Table:
-    source, name = str(path), _unpacked(path)
-    if re.match(r"\s*<[!?]?[A-Za-z-]+[\s>]", text) and (name.suffix.lower() in TEXT_ENDINGS or "</" in text):
+    source, name = str(path), unpacked_name(path)
+    if re.match(r"\s*<[!?]?[A-Za-z-]+[\s>]", text) and (name.suffix.lower() in _TEXT_ENDINGS or "</" in text):
         raise TableError(f"{path} is a web page", hint="open it in a spreadsheet program, and save it as .xlsx or .csv")
     if name.suffix.lower() in _JSON or _RECORDS.match(text):
         return read_json(source, text)
@@ -166,7 +154,7 @@ def _table_of_text(path: Path, text: str) -> Table:
     if _FASTTEXT.match(text):
         return _read_labelled(source, text, _FASTTEXT)
     text, notes = without_comments(text)
-    if name.suffix.lower() not in TEXT_ENDINGS and not is_libsvm(text) and begins_with_labels(text):
+    if name.suffix.lower() not in _TEXT_ENDINGS and not is_libsvm(text) and begins_with_labels(text):
         return _read_labelled(source, text, LABELLED).noting(*notes)
     table = read_libsvm(source, text) if is_libsvm(text) else with_names(read_delimited(source, text), name)
     return table.noting(*notes)
@@ -184,23 +172,7 @@ def _read_labelled(source: str, text: str, pattern: re.Pattern[str]) -> Table:
     return Table(source, columns, numbers=[*rows])
 
 
-def _unpacked(path: Path) -> Path:
-    """Return the name that a file has when it is not compressed."""
-    return path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path
-
-
-def _read(path: Path, size: int) -> bytes:
-    """Return at most `size` bytes of a file, after decompressing them."""
-    blocks: list[bytes] = []
-    with _COMPRESSED.get(path.suffix.lower(), open)(path, "rb") as stream:
-        # A single call would reserve memory for `size` bytes.
-        while size and (block := stream.read(min(size, 1 << 24))):
-            blocks.append(block)
-            size -= len(block)
-    return b"".join(blocks)
-
-
-def unpack_lists(table: Table) -> Table:
+def _unpack_lists(table: Table) -> Table:
     """Return a table in which columns of lists are arrays [n, numbers], or images uint8 [n, side, side].
 
     A square number of whole numbers up to 255 is an image. Rows with an empty list are skipped. Lists of unequal length

@@ -8,11 +8,11 @@ from collections.abc import Callable, Collection, Mapping
 from itertools import islice, pairwise
 from pathlib import Path
 
-from fedbus.data.errors import TextError
+from fedbus.data.errors import TextError, reading
 from fedbus.data.file_access import AS_UTF8, decode, files_below
 from fedbus.data.wording import Note, count_of, printable, some_of
 
-Speech = tuple[str, str]
+_Speech = tuple[str, str]
 """The name of a person, and what this person says. Text without a known person has the name ""."""
 _PEEKED = 200
 """Lines that show whether a text is a chat."""
@@ -49,7 +49,7 @@ def is_chat(text: str) -> bool:
     return _pattern(text) is not None
 
 
-def speeches_in(text: str) -> list[Speech] | None:
+def _chat_speeches(text: str) -> list[_Speech] | None:
     """Return the messages of a chat with their persons, or None for other texts.
 
     Dates, notes of the program and placeholders of photos are left out.
@@ -109,17 +109,15 @@ def read_texts(
     files = [entry.path for entry in files_below(source, leave_out=leave_out)] if source.is_dir() else [source]
     contents: dict[Path, str] = {}
     for file in files:
-        try:
+        with reading(file, TextError, OSError, ValueError, LookupError, hint=AS_UTF8):
             contents[file], guess = decode(file.read_bytes(), encoding)
-        except (OSError, ValueError, LookupError) as error:
-            raise TextError(f"cannot read {file}: {error}", hint=AS_UTF8) from error
         if guess:
             note(f"{file} {guess}")
-    speeches: dict[Path, list[Speech]] = {}
+    speeches: dict[Path, list[_Speech]] = {}
     if speaker_pattern is not None:
         speeches = _speeches(contents, speaker_pattern, note)
     elif speaker is None:
-        speeches = {file: chat for file, text in contents.items() if (chat := speeches_in(text))}
+        speeches = {file: chat for file, text in contents.items() if (chat := _chat_speeches(text))}
         if persons := {name for chat in speeches.values() for name, _ in chat}:
             note(
                 f"found {count_of(len(speeches), 'chat')} of {len(persons)} persons, who are the users; dates and "
@@ -149,7 +147,7 @@ def _compile(speaker: str) -> re.Pattern[str]:
         raise TextError(f"--user-pattern {speaker!r} is not a valid regular expression: {error}") from error
 
 
-def _speeches(contents: Mapping[Path, str], speaker: re.Pattern[str], note: Note) -> dict[Path, list[Speech]]:
+def _speeches(contents: Mapping[Path, str], speaker: re.Pattern[str], note: Note) -> dict[Path, list[_Speech]]:
     """Split texts at the names of speakers. Return each speaker with the text that follows."""
     lines = [line for text in contents.values() for line in text.splitlines()]
     whole = [match for line in lines if (match := speaker.fullmatch(line))]
@@ -191,7 +189,7 @@ def _inside_speeches(texts: Collection[str], speaker: re.Pattern[str]) -> set[st
     return {line for line in others if not line.isupper()}.difference(names)
 
 
-def _speeches_in(text: str, find: Callable[[str], re.Match[str] | None], spoken: Collection[str]) -> list[Speech]:
+def _speeches_in(text: str, find: Callable[[str], re.Match[str] | None], spoken: Collection[str]) -> list[_Speech]:
     parts: list[tuple[str, list[str]]] = [("", [])]
     for line in text.splitlines():
         if line not in spoken and (match := find(line)):

@@ -16,12 +16,11 @@ from typing import Any
 
 import numpy as np
 
-from fedbus.bus.process.installation import install_command
-from fedbus.data.errors import SourceMissingError, TableError
-from fedbus.data.formats.layout import SAMPLE_ROWS, find_layout, tidy_table
+from fedbus.data.errors import TableError, importing, incomplete_table, reading
+from fedbus.data.formats.layout import layout_of_cells, tidy_table
 from fedbus.data.formats.part_names import WHOLE, group_by_part
 from fedbus.data.tables.marks import is_index
-from fedbus.data.tables.table import Table, as_column, as_text
+from fedbus.data.tables.table import Table, as_column, object_column
 from fedbus.data.wording import some_of
 
 _STATE, _FEATURES, _SPLITS = "state.json", "dataset_info.json", "dataset_dict.json"
@@ -34,24 +33,26 @@ def read_spreadsheet(path: Path, *, sheet: str | None = None) -> Table:
     """
     import python_calamine
 
-    try:
-        # The format is found in the content, because some files have the ending of another one.
-        with path.open("rb") as stream, python_calamine.CalamineWorkbook.from_filelike(stream) as book:
-            visible = [
-                found.name
-                for found in book.sheets_metadata
-                if found.typ == python_calamine.SheetTypeEnum.WorkSheet
-                and found.visible == python_calamine.SheetVisibleEnum.Visible
-            ]
-            if sheet is not None and sheet not in book.sheet_names:
-                raise TableError(
-                    f"{path} has no sheet {sheet!r}; it has {some_of(book.sheet_names, 20)}", hint="correct --sheet"
-                )
-            names = [sheet] if sheet is not None else visible or book.sheet_names
-            # A sheet may begin below its first row, which would change the numbers of the rows.
-            sheets = {name: book.get_sheet_by_name(name).to_python(skip_empty_area=False) for name in names}
-    except (python_calamine.CalamineError, OSError, ValueError) as error:
-        raise TableError(f"cannot read {path}: {error}", hint="open it and save it again as .xlsx or .csv") from error
+    # The format is found in the content, because some files have the ending of another one.
+    hint = "open it and save it again as .xlsx or .csv"
+    with (
+        reading(path, TableError, python_calamine.CalamineError, OSError, ValueError, hint=hint),
+        path.open("rb") as stream,
+        python_calamine.CalamineWorkbook.from_filelike(stream) as book,
+    ):
+        visible = [
+            found.name
+            for found in book.sheets_metadata
+            if found.typ == python_calamine.SheetTypeEnum.WorkSheet
+            and found.visible == python_calamine.SheetVisibleEnum.Visible
+        ]
+        if sheet is not None and sheet not in book.sheet_names:
+            raise TableError(
+                f"{path} has no sheet {sheet!r}; it has {some_of(book.sheet_names, 20)}", hint="correct --sheet"
+            )
+        names = [sheet] if sheet is not None else visible or book.sheet_names
+        # A sheet may begin below its first row, which would change the numbers of the rows.
+        sheets = {name: book.get_sheet_by_name(name).to_python(skip_empty_area=False) for name in names}
     chosen = max(sheets, key=lambda name: len(sheets[name]))
     table = _sheet_table(str(path), sheets[chosen])
     if len([rows for rows in sheets.values() if rows]) > 1:
@@ -63,16 +64,11 @@ def read_spreadsheet(path: Path, *, sheet: str | None = None) -> Table:
 
 
 def _sheet_table(source: str, rows: list[list[Any]]) -> Table:
-    layout = find_layout([[as_text(cell) or "" for cell in row] for row in rows[:SAMPLE_ROWS]])
+    layout = layout_of_cells(rows)
     if layout is None:
-        raise TableError(f"{source} has no rows", hint="check that the file was saved completely")
-    below = rows[layout.first :]
-    columns = []
-    for index in range(len(layout.names)):
-        cells = np.empty(len(below), object)
-        cells[:] = [row[index] for row in below]
-        columns.append(cells)
-    table = tidy_table(source, columns, layout, row=layout.first + 1)
+        raise incomplete_table(source)
+    columns = [object_column([row[index] for row in rows[layout.first :]]) for index in range(len(layout.names))]
+    table = tidy_table(source, columns, layout)
     return table.with_columns({name: as_column(cells.tolist()) for name, cells in table.columns.items()})
 
 
@@ -81,27 +77,23 @@ def read_parquet(path: Path) -> Table:
 
     Raises SourceMissingError without polars, and TableError if the file cannot be read.
     """
-    try:
+    with importing("polars", "reading Parquet files", "parquet"):
         import polars
-    except ImportError as error:
-        raise SourceMissingError(
-            "reading Parquet files needs polars", hint=install_command("fedbus[parquet]")
-        ) from error
-    try:
+    with reading(
+        path, TableError, polars.exceptions.PolarsError, OSError, ValueError, hint="write the file again, or as CSV"
+    ):
         frame = polars.read_parquet(path)
         metadata = polars.read_parquet_metadata(path)
         features = json.loads(metadata.get("huggingface", "{}")).get("info", {}).get("features", {})
-    except (polars.exceptions.PolarsError, OSError, ValueError) as error:
-        raise TableError(f"cannot read {path}: {error}", hint="write the file again, or as CSV") from error
     return Table(
         str(path),
         {column.name: _parquet_column(column) for column in frame},
-        classes=class_names(features),
+        classes=_class_names(features),
         nameless=frozenset(filter(is_index, frame.columns)),
     )
 
 
-def class_names(features: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
+def _class_names(features: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
     """Return the class names of each column of class ids, from the features of a dataset of the library `datasets`."""
     return {
         name: tuple(feature["names"])
@@ -148,11 +140,7 @@ def _read_split(folder: Path) -> Table:
         raise TableError(f"{folder} has no rows")
     columns = {name: np.concatenate([batch[name] for batch in batches]) for name in batches[0]}
     pixels = {name: column.astype(np.uint8) for name, column in columns.items() if _is_pixels(features.get(name))}
-    return Table(
-        str(folder),
-        {**columns, **pixels},
-        classes=class_names(features),
-    )
+    return Table(str(folder), {**columns, **pixels}, classes=_class_names(features))
 
 
 def _batches(file: Path) -> Iterator[dict[str, Any]]:
@@ -161,19 +149,15 @@ def _batches(file: Path) -> Iterator[dict[str, Any]]:
     nanoarrow needs a fiftieth of pyarrow's disk space. But a damaged file can crash the process: with nanoarrow 0.9.0,
     about one in 1,600 files with one changed byte did. So read only trusted files.
     """
-    try:
+    with importing("nanoarrow", "reading a folder saved by the library datasets", "arrow"):
         import nanoarrow
-    except ImportError as error:
-        raise SourceMissingError(
-            "reading a folder saved by the library datasets needs nanoarrow", hint=install_command("fedbus[arrow]")
-        ) from error
-    try:
-        with nanoarrow.ArrayStream.from_path(str(file)) as stream:
-            for batch in stream:
-                names = [column.name for column in batch.schema.fields]
-                yield {name: _arrow_column(batch.child(index)) for index, name in enumerate(names)}
-    except (OSError, ValueError, RuntimeError) as error:
-        raise TableError(f"cannot read {file}: {error}", hint="save the dataset again") from error
+    with (
+        reading(file, TableError, OSError, ValueError, RuntimeError, hint="save the dataset again"),
+        nanoarrow.ArrayStream.from_path(str(file)) as stream,
+    ):
+        for batch in stream:
+            names = [column.name for column in batch.schema.fields]
+            yield {name: _arrow_column(batch.child(index)) for index, name in enumerate(names)}
 
 
 def _arrow_column(column: Any) -> Any:
@@ -185,9 +169,7 @@ def _arrow_column(column: Any) -> Any:
     if values and isinstance(values[0], int | float | list):
         with contextlib.suppress(ValueError, TypeError):
             return np.array(values)
-    objects = np.empty(len(values), object)
-    objects[:] = values
-    return objects
+    return object_column(values)
 
 
 def _is_pixels(feature: Any) -> bool:
@@ -195,10 +177,8 @@ def _is_pixels(feature: Any) -> bool:
 
 
 def _json(path: Path) -> dict[str, Any]:
-    try:
+    with reading(path, TableError, OSError, ValueError, RecursionError, hint="save the dataset again"):
         content = json.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError, RecursionError) as error:
-        raise TableError(f"cannot read {path}: {error}", hint="save the dataset again") from error
     if not isinstance(content, dict):
         raise TableError(f"{path} is not a JSON object", hint="save the dataset again")
     return content

@@ -19,8 +19,7 @@ from PIL import Image, ImageOps, UnidentifiedImageError
 from PIL.JpegImagePlugin import JpegImageFile
 
 from fedbus.data.errors import ImageFileError
-from fedbus.data.image_format import GreyRange, ImageFormat
-from fedbus.data.image_format import Resizing as Resizing
+from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
 
 MAX_PIXELS = 90_000_000
 """Images with more pixels are rejected, except JPEG files. 90 megapixels take 360 MB when they are decoded."""
@@ -32,16 +31,42 @@ _WHOLE_PIXELS = 50_000_000
 _SMALLER = f"make the image smaller, or save it as JPEG, which may have {MAX_JPEG_PIXELS:,}"
 _TRANSPARENT = {"RGBA", "LA", "PA", "RGBa", "La"}
 """Pillow's modes with an alpha channel."""
-_GREY = {"1", "L", "LA", "La", "I", "F", "I;16", "I;16L", "I;16B", "I;16N"}
+_DEEP = {"I", "I;16", "I;16L", "I;16B", "I;16N", "F"}
+"""Pillow's modes for grey images with more than 8 bits per pixel."""
+_GREY = {"1", "L", "LA", "La", *_DEEP}
 """Pillow's modes without colours."""
 _EXTERNAL = {"EPS"}
 """Formats for which Pillow starts an external program."""
-_MODES = {"I", "I;16", "I;16L", "I;16B", "I;16N", "F"}
-"""Pillow's modes for grey images with more than 8 bits per pixel."""
 _ROWS = 256
 """Rows that are scaled at once, which bounds the memory for floating-point copies."""
 _NO_MEASUREMENT = 1e30
 """Larger values mark pixels without a measurement, such as -3.4e38 in images of the earth."""
+
+
+class Levels(NamedTuple):
+    """The lowest and the highest value of one or several images, and whether all their values are whole numbers."""
+
+    lowest: float
+    highest: float
+    whole: bool
+
+    def merge(self, other: Levels) -> Levels:
+        """Return the levels of the images of both."""
+        lowest, highest = min(self.lowest, other.lowest), max(self.highest, other.highest)
+        return Levels(lowest, highest, self.whole and other.whole)
+
+    def range(self) -> GreyRange:
+        """Return the range for images with these levels.
+
+        Whole numbers from 0 on use all values of their number of bits: 4095 is white for an X-ray with 12 bits. Other
+        values, such as those of computed tomography, use the range from the lowest to the highest.
+        """
+        if self.whole and self.lowest >= 0:
+            return GreyRange(black=0, white=2 ** max(8, int(self.highest).bit_length()) - 1)
+        if self.lowest < self.highest:
+            return GreyRange(black=self.lowest, white=self.highest)
+        # The images have a single value, which is bright if it is close to 1.
+        return GreyRange(black=min(0, self.lowest), white=max(1, self.highest))
 
 
 def read_image(
@@ -86,7 +111,7 @@ def read_levels(source: Path | IO[bytes]) -> Levels | None:
     `read_image`.
     """
     with _opened(source) as image:
-        return levels_of(image) if is_deep(image) else None
+        return _levels_of(image) if image.mode in _DEEP else None
 
 
 def read_shape(source: Path | IO[bytes]) -> tuple[int, int]:
@@ -173,9 +198,9 @@ def _upright(image: Image.Image) -> Image.Image:
 
 def _eight_bits(image: Image.Image, grey_range: Callable[[], GreyRange] | None) -> Image.Image:
     """Convert an image to 8 bits per channel, and reduce it if it is very large."""
-    if is_deep(image):
+    if image.mode in _DEEP:
         # Pillow's own conversion would clip at 255.
-        image = to_eight_bits(image, levels_of(image).range() if grey_range is None else grey_range())
+        image = _scaled_to_eight_bits(image, _levels_of(image).range() if grey_range is None else grey_range())
     if (factor := _reduction(image)) > 1:
         # The colours of a palette have no averages.
         mode = "RGBA" if _has_transparency(image) else "L" if image.mode in ("1", "L") else "RGB"
@@ -230,38 +255,7 @@ def _has_transparency(image: Image.Image) -> bool:
     return image.mode in _TRANSPARENT or "transparency" in image.info
 
 
-class Levels(NamedTuple):
-    """The lowest and the highest value of one or several images, and whether all their values are whole numbers."""
-
-    lowest: float
-    highest: float
-    whole: bool
-
-    def merge(self, other: Levels) -> Levels:
-        """Return the levels of the images of both."""
-        lowest, highest = min(self.lowest, other.lowest), max(self.highest, other.highest)
-        return Levels(lowest, highest, self.whole and other.whole)
-
-    def range(self) -> GreyRange:
-        """Return the range for images with these levels.
-
-        Whole numbers from 0 on use all values of their number of bits: 4095 is white for an X-ray with 12 bits. Other
-        values, such as those of computed tomography, use the range from the lowest to the highest.
-        """
-        if self.whole and self.lowest >= 0:
-            return GreyRange(black=0, white=2 ** max(8, int(self.highest).bit_length()) - 1)
-        if self.lowest < self.highest:
-            return GreyRange(black=self.lowest, white=self.highest)
-        # The images have a single value, which is bright if it is close to 1.
-        return GreyRange(black=min(0, self.lowest), white=max(1, self.highest))
-
-
-def is_deep(image: Image.Image) -> bool:
-    """Return whether the image has more than 8 bits per pixel. Its pixels are not read."""
-    return image.mode in _MODES
-
-
-def levels_of(image: Image.Image) -> Levels:
+def _levels_of(image: Image.Image) -> Levels:
     """Return the lowest and highest value of an image. Missing measurements do not count."""
     pixels = np.asarray(image)
     if pixels.dtype.kind != "f":
@@ -270,7 +264,7 @@ def levels_of(image: Image.Image) -> Levels:
     return Levels(float(measured.min()), float(measured.max()), False) if measured.size else Levels(0, 0, False)
 
 
-def to_eight_bits(image: Image.Image, grey_range: GreyRange) -> Image.Image:
+def _scaled_to_eight_bits(image: Image.Image, grey_range: GreyRange) -> Image.Image:
     """Scale a deep image to 8 bits. Pixels without a measurement become black."""
     pixels: NDArray[Any] = np.asarray(image)
     scaled = np.empty(pixels.shape, np.uint8)

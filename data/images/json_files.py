@@ -16,7 +16,7 @@ from PIL import Image
 
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.dataset import Dataset
-from fedbus.data.errors import ExchangeError, ImageFileError
+from fedbus.data.errors import ExchangeError, ImageFileError, reading
 from fedbus.data.file_access import read_text
 from fedbus.data.images.writing import ImageSource
 from fedbus.data.wording import printable, some_of
@@ -72,10 +72,8 @@ def _data_url(image: Any) -> str:
 
 
 def _read_strings(path: Path) -> dict[str, str]:
-    try:
+    with reading(path, ExchangeError, OSError, ValueError, RecursionError):
         content = json.loads(read_text(path))
-    except (OSError, ValueError, RecursionError) as error:
-        raise ExchangeError(f"cannot read {path}: {error}") from error
     if not isinstance(content, dict):
         raise ExchangeError(f"{path} is not a JSON object from image id to string")
     invalid = [name for name, value in content.items() if not isinstance(value, str)]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
@@ -15,7 +15,7 @@ from statistics import median
 from typing import NamedTuple
 
 from fedbus.data.dataset import MAX_ID
-from fedbus.data.errors import PreparationError, QuestionError, TextError
+from fedbus.data.errors import PreparationError, QuestionError, TextError, reading
 from fedbus.data.file_access import AS_UTF8, Decoded, beginning, decode, files_below, is_text
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.formats.table_files import verdict_on
@@ -81,6 +81,130 @@ class Layout:
     note: str = ""
 
 
+def folder_sources(
+    folder: Path,
+    *,
+    leave_out: Path | None = None,
+    classes_from: int | str | None = None,
+    without: Collection[str] = (),
+    note: Note = lambda text: None,
+) -> list[ImageSource]:
+    """Return the files below a folder as sources, sorted by name, with the class and the user that their folders name.
+
+    `find_layout` describes which folders are classes or users.
+
+    Args:
+        folder: the folder to search. Hidden and system files below it are skipped.
+        leave_out: another folder to skip, because a dataset may be written into `folder` itself.
+        classes_from: level of the folders that are the classes. 1 is the level directly below `folder`.
+        without: names of folders to skip, such as "masks".
+        note: called with a sentence about skipped files, and about the classes and users if there was a choice.
+
+    Raises PreparationError if the folder does not exist, or contains no folder with a name in `without`. Raises
+    QuestionError if it is not clear which folders are the classes.
+    """
+    if not folder.is_dir():
+        raise PreparationError(f"{folder} is not a folder", hint="use a folder of images")
+    hidden: list[Path] = []
+    files = [
+        (path.relative_to(folder), path, problem)
+        for path, problem in files_below(folder, leave_out=leave_out, hidden=hidden.append)
+    ]
+    if hidden:
+        names = sorted({path.name for path in hidden})
+        note(f"hidden and system files and folders that were skipped: {len(hidden)} ({some_of(names)})")
+    for name in without:
+        _check_left_out(folder, name, {part for file in files for part in file[0].parts[:-1]})
+        files = [file for file in files if name not in file[0].parts[:-1]]
+    roles = folder_roles([relative for relative, _, _ in files], classes_from, note)
+    sources = []
+    for relative, path, problem in files:
+        label, user = roles[relative.parts[:-1]]
+        name, open_file = printable(relative.as_posix()), partial(image_file, path, problem)
+        sources.append(ImageSource(name, label and printable(label), open_file, user and printable(user)[:MAX_ID]))
+    return sources
+
+
+def read_text_classes(
+    folder: Path, files: Iterable[Path], options: SourceOptions, note: Note
+) -> dict[str, LabelledTexts]:
+    """Return the texts of each part with their folders as classes, or nothing unless the layout speaks for classes.
+
+    `find_layout` describes which folders are classes or users.
+
+    Raises QuestionError if several levels can be the classes, and TextError if `options.encoding` does not fit.
+    """
+    places = {path: path.relative_to(folder).parts[:-1] for path in files if path.is_file()}
+    names = {name for place in places.values() for name in place}
+    unwanted = {*options.without, *filter(_UNLABELLED.fullmatch, names)}
+    counts = Counter(place for place in places.values() if unwanted.isdisjoint(place))
+    inside = [path for path, place in places.items() if place and place in counts and path.stat().st_size]
+    judged = inside[:: len(inside) // _JUDGED + 1]
+    if not judged or sum(map(is_text, judged)) < _MOST * len(judged):
+        return {}
+    is_asked = options.classes_from is not None or any(map(_USUAL_CLASS.fullmatch, names))
+    is_likely = is_asked or _are_messages(judged, median(counts[places[path]] for path in judged))
+    try:
+        layout = find_layout(counts, classes_from=options.classes_from)
+    except QuestionError as error:
+        if not is_likely:
+            return {}
+        error.hint += "; for a model that learns to continue the texts, add --read-as text"
+        raise
+    classes = sorted({role.label for role in layout.roles.values() if role.label is not None})
+    if options.classes_from is None:
+        if len(classes) < 2:
+            return {}
+        # Numbered folders, such as author1 or 2024, are rarely classes.
+        if not is_likely or _Level(0, classes).likeness_to_users >= 2:
+            level = min(place.index(classes[0]) for place in counts if classes[0] in place) + 1
+            note(
+                f"a model learns to continue these texts; if the folders {some_of(classes, 3)} are their classes, add "
+                f"--classes-from {level}"
+            )
+            return {}
+    options.reject_except(("classes_from", "without", "tokenizer", "tokens", "encoding"), "folders of texts")
+    for name in sorted(options.without):
+        _check_left_out(folder, name, names)
+    note(
+        f"each file is a text to classify, and the folders {some_of(classes, 3)} are the classes; for a model that "
+        "learns to continue the texts, add --read-as text"
+    )
+    if layout.note:
+        note(layout.note)
+    parts = find_parts(counts, classes_from=options.classes_from)
+    rows: dict[str, list[tuple[str, str, str | None, str]]] = {}
+    skipped, guesses = [], []
+    for path, place in places.items():
+        name = printable(path.relative_to(folder).as_posix())
+        label, user = layout.roles.get(place, (None, None))
+        if label is None or (parts and place not in parts) or not (decoded := _decoded(path, options.encoding)):
+            skipped.append(name)
+            continue
+        if decoded.note:
+            guesses.append(f"{name} {decoded.note}")
+        row = decoded.text.strip(), printable(label), user and printable(user), name
+        rows.setdefault(parts.get(place, WHOLE), []).append(row)
+    if skipped:
+        note(f"skipped {count_of(len(skipped), 'file')} without a class or a text: {some_of(skipped, 3)}")
+    if guesses:
+        note(f"the encoding of {count_of(len(guesses), 'file')} is a guess: {guesses[0]}")
+    return {part: LabelledTexts(*zip(*found, strict=True)) for part, found in rows.items()}
+
+
+def folder_roles(files: Sequence[Path], classes_from: int | str | None, note: Note) -> Mapping[Folders, Roles]:
+    """Return the classes and users of all folders that contain files."""
+    suffixes = image_suffixes()
+    images = Counter(file.parts[:-1] for file in files if file.suffix.lower() in suffixes)
+    folders = dict.fromkeys(file.parts[:-1] for file in files)
+    # Images can have names without an ending.
+    counted = {folder: images[folder] for folder in folders} if images else Counter(file.parts[:-1] for file in files)
+    layout = find_layout(counted, classes_from=classes_from)
+    if layout.note:
+        note(layout.note)
+    return layout.roles
+
+
 def find_layout(images: Mapping[Folders, int], *, classes_from: int | str | None = None) -> Layout:
     """Return the classes and users of folders. `images` has the number of images that each folder contains directly.
 
@@ -128,11 +252,6 @@ def find_parts(folders: Collection[Folders], *, classes_from: int | str | None =
         if parts and level + 1 not in _numbers(classes_from):
             return {folder: parts[folder[level]] for folder in folders if folder[level:] and folder[level] in parts}
     return {}
-
-
-def are_numbered(names: Sequence[str]) -> bool:
-    """Return whether folders have names such as author1 or 2024, which rarely are classes."""
-    return _Level(0, names).likeness_to_users >= 2
 
 
 @dataclass(frozen=True)
@@ -318,133 +437,6 @@ def _consists_of(words: str, name: str) -> bool:
     return re.fullmatch(rf"[\W_\d]*(?:(?:{words})(?:[\W_\d]+|$))+", name, re.IGNORECASE) is not None
 
 
-def folder_sources(
-    folder: Path,
-    *,
-    leave_out: Path | None = None,
-    classes_from: int | str | None = None,
-    without: Collection[str] = (),
-    note: Callable[[str], object] = lambda text: None,
-) -> list[ImageSource]:
-    """Return the files below a folder as sources, sorted by name, with the class and the user that their folders name.
-
-    `fedbus.data.preparing.class_folders.find_layout` describes which folders are classes or users.
-
-    Args:
-        folder: the folder to search. Hidden and system files below it are skipped.
-        leave_out: another folder to skip, because a dataset may be written into `folder` itself.
-        classes_from: level of the folders that are the classes. 1 is the level directly below `folder`.
-        without: names of folders to skip, such as "masks".
-        note: called with a sentence about skipped files, and about the classes and users if there was a choice.
-
-    Raises PreparationError if the folder does not exist, or contains no folder with a name in `without`. Raises
-    QuestionError if it is not clear which folders are the classes.
-    """
-    if not folder.is_dir():
-        raise PreparationError(f"{folder} is not a folder", hint="use a folder of images")
-    hidden: list[Path] = []
-    files = [
-        (path.relative_to(folder), path, problem)
-        for path, problem in files_below(folder, leave_out=leave_out, hidden=hidden.append)
-    ]
-    if hidden:
-        names = sorted({path.name for path in hidden})
-        note(f"hidden and system files and folders that were skipped: {len(hidden)} ({some_of(names)})")
-    for name in without:
-        kept = [file for file in files if name not in file[0].parts[:-1]]
-        if len(kept) == len(files):
-            raise PreparationError(f"{folder} has no folder {name} to leave out", hint="see --without")
-        files = kept
-    roles = folder_roles([relative for relative, _, _ in files], classes_from, note)
-    sources = []
-    for relative, path, problem in files:
-        label, user = roles[relative.parts[:-1]]
-        name, open_file = printable(relative.as_posix()), partial(image_file, path, problem)
-        sources.append(ImageSource(name, label and printable(label), open_file, user and printable(user)[:MAX_ID]))
-    return sources
-
-
-def folder_roles(
-    files: Sequence[Path], classes_from: int | str | None, note: Callable[[str], object]
-) -> Mapping[Folders, Roles]:
-    """Return the classes and users of all folders that contain files."""
-    suffixes = image_suffixes()
-    images = Counter(file.parts[:-1] for file in files if file.suffix.lower() in suffixes)
-    folders = dict.fromkeys(file.parts[:-1] for file in files)
-    # Images can have names without an ending.
-    counted = {folder: images[folder] for folder in folders} if images else Counter(file.parts[:-1] for file in files)
-    layout = find_layout(counted, classes_from=classes_from)
-    if layout.note:
-        note(layout.note)
-    return layout.roles
-
-
-def read_text_classes(
-    folder: Path, files: Iterable[Path], options: SourceOptions, note: Note
-) -> dict[str, LabelledTexts]:
-    """Return the texts of each part with their folders as classes, or nothing unless the layout speaks for classes.
-
-    `fedbus.data.preparing.class_folders.find_layout` describes which folders are classes or users.
-
-    Raises QuestionError if several levels can be the classes, and TextError if `options.encoding` does not fit.
-    """
-    places = {path: path.relative_to(folder).parts[:-1] for path in files if path.is_file()}
-    names = {name for place in places.values() for name in place}
-    unwanted = {*options.without, *filter(_UNLABELLED.fullmatch, names)}
-    counts = Counter(place for place in places.values() if unwanted.isdisjoint(place))
-    inside = [path for path, place in places.items() if place and place in counts and path.stat().st_size]
-    judged = inside[:: len(inside) // _JUDGED + 1]
-    if not judged or sum(map(is_text, judged)) < _MOST * len(judged):
-        return {}
-    is_asked = options.classes_from is not None or any(map(_USUAL_CLASS.fullmatch, names))
-    is_likely = is_asked or _are_messages(judged, median(counts[places[path]] for path in judged))
-    try:
-        layout = find_layout(counts, classes_from=options.classes_from)
-    except QuestionError as error:
-        if not is_likely:
-            return {}
-        error.hint += "; for a model that learns to continue the texts, add --read-as text"
-        raise
-    classes = sorted({role.label for role in layout.roles.values() if role.label is not None})
-    if options.classes_from is None:
-        if len(classes) < 2:
-            return {}
-        if not is_likely or are_numbered(classes):
-            level = min(place.index(classes[0]) for place in counts if classes[0] in place) + 1
-            note(
-                f"a model learns to continue these texts; if the folders {some_of(classes, 3)} are their classes, add "
-                f"--classes-from {level}"
-            )
-            return {}
-    options.reject_except(("classes_from", "without", "tokenizer", "tokens", "encoding"), "folders of texts")
-    if missing := sorted(set(options.without) - names):
-        raise PreparationError(f"{folder} has no folder {missing[0]} to leave out", hint="see --without")
-    note(
-        f"each file is a text to classify, and the folders {some_of(classes, 3)} are the classes; for a model that "
-        "learns to continue the texts, add --read-as text"
-    )
-    if layout.note:
-        note(layout.note)
-    parts = find_parts(counts, classes_from=options.classes_from)
-    rows: dict[str, list[tuple[str, str, str | None, str]]] = {}
-    skipped, guesses = [], []
-    for path, place in places.items():
-        name = printable(path.relative_to(folder).as_posix())
-        label, user = layout.roles.get(place, (None, None))
-        if label is None or (parts and place not in parts) or not (decoded := _decoded(path, options.encoding)):
-            skipped.append(name)
-            continue
-        if decoded.note:
-            guesses.append(f"{name} {decoded.note}")
-        row = decoded.text.strip(), printable(label), user and printable(user), name
-        rows.setdefault(parts.get(place, WHOLE), []).append(row)
-    if skipped:
-        note(f"skipped {count_of(len(skipped), 'file')} without a class or a text: {some_of(skipped, 3)}")
-    if guesses:
-        note(f"the encoding of {count_of(len(guesses), 'file')} is a guess: {guesses[0]}")
-    return {part: LabelledTexts(*zip(*found, strict=True)) for part, found in rows.items()}
-
-
 def _are_messages(files: Sequence[Path], per_folder: float) -> bool:
     """Return whether a sample of files consists of short prose from folders with many files."""
     if per_folder < _MANY_TEXTS or median(path.stat().st_size for path in files) > _SHORT:
@@ -455,7 +447,7 @@ def _are_messages(files: Sequence[Path], per_folder: float) -> bool:
 
 def _decoded(path: Path, encoding: str | None) -> Decoded | None:
     """Return the text of a file, or `None` if it is binary."""
-    try:
+    with reading(path, TextError, OSError, UnicodeError, LookupError, hint=AS_UTF8):
         content = path.read_bytes()
         try:
             return decode(content, encoding)
@@ -466,5 +458,8 @@ def _decoded(path: Path, encoding: str | None) -> Decoded | None:
                 raise
             # Old mails have control characters, and bytes that CP1252 lacks.
             return decode(content, "latin-1")._replace(note="was read as Latin-1; to change this, use --encoding")
-    except (OSError, UnicodeError, LookupError) as error:
-        raise TextError(f"cannot read {path}: {error}", hint=AS_UTF8) from error
+
+
+def _check_left_out(folder: Path, name: str, names: Collection[str]) -> None:
+    if name not in names:
+        raise PreparationError(f"{folder} has no folder {name} to leave out", hint="see --without")

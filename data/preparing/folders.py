@@ -92,7 +92,7 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
         if classified := read_text_classes(folder, undescribed, options, note):
             return classified
     if all(map(is_text, files())):
-        check_prose(folder, files(), options)
+        _check_prose(folder, files(), options)
         options.reject_except(TEXT_OPTIONS, "a folder of text files")
         texts = read_texts(folder, speaker=options.speaker, leave_out=leave_out, encoding=options.encoding, note=note)
         groups = group_by_part(name for name in texts if not _ABOUT.fullmatch(name))
@@ -188,7 +188,7 @@ def _image_parts(
     folder: Path, files: Iterable[Path], options: SourceOptions, leave_out: Path | None, note: Note
 ) -> dict[str, Part]:
     skipped = set(options.without)
-    boxes = find_boxes(path for path in files if not skipped or skipped.isdisjoint(path.relative_to(folder).parts))
+    boxes = _find_boxes(path for path in files if not skipped or skipped.isdisjoint(path.relative_to(folder).parts))
     try:
         images = folder_sources(
             folder, leave_out=leave_out, classes_from=options.classes_from, without=options.without, note=note
@@ -251,7 +251,7 @@ def is_read_as_table(path: Path, options: SourceOptions) -> bool:
     )
 
 
-def check_prose(folder: Path, files: Iterable[Path], options: SourceOptions) -> None:
+def _check_prose(folder: Path, files: Iterable[Path], options: SourceOptions) -> None:
     """Raise QuestionError if a notable part of a folder of text files may be tables, and no option decides."""
     if options.read_as == "text" or _has_text_options(options):
         return
@@ -295,7 +295,7 @@ def box_format(path: Path) -> str | None:
     return None
 
 
-def find_boxes(files: Iterable[Path]) -> dict[Path, str]:
+def _find_boxes(files: Iterable[Path]) -> dict[Path, str]:
     """Return the format of the first files with boxes in each folder."""
     peeked: Counter[tuple[Path, str]] = Counter()
     found = {}

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.class_names import make_unique
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.file_access import decode, is_text
+from fedbus.data.file_access import is_text, short_text
 from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.formats.table_files import ENDINGS, MAX_BYTES, has_table, read_table
@@ -295,14 +295,12 @@ def _listed(
     Lines may begin with their number, as in "1 WALKING". Otherwise, they count from 0.
     """
     for path in files:
-        with suppress(OSError, ValueError):
-            if not (pattern.fullmatch(path.name) and path.is_file() and path.stat().st_size <= _NAMES_BYTES):
-                continue
-            lines = [line.strip() for line in decode(path.read_bytes()).text.splitlines() if line.strip()]
-            numbered = [found for line in lines if (found := re.fullmatch(r"(\d+)[\s,;:]+(\S.*)", line))]
-            names = {found[1]: found[2] for found in numbered}
-            if len(names) < len(lines):
-                names = {str(number): line for number, line in enumerate(lines)}
-            if count in (None, len(names)) and names.keys() >= {*ids}:
-                return path, names
+        text = short_text(path, _NAMES_BYTES) if pattern.fullmatch(path.name) else ""
+        lines = [line.strip() for line in text.splitlines() if line.strip()]
+        numbered = [found for line in lines if (found := re.fullmatch(r"(\d+)[\s,;:]+(\S.*)", line))]
+        names = {found[1]: found[2] for found in numbered}
+        if len(names) < len(lines):
+            names = {str(number): line for number, line in enumerate(lines)}
+        if names and count in (None, len(names)) and names.keys() >= {*ids}:
+            return path, names
     return None

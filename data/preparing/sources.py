@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.class_names import as_classes, unknown_classes
+from fedbus.data.class_names import as_classes, labels_in, unknown_classes
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_manifest
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples, with_classes
@@ -45,14 +45,12 @@ from fedbus.data.tables.table import Table
 from fedbus.data.tokens import open_tokenizer
 from fedbus.data.wording import Note, count_of, some_of
 
-SOURCES = "a folder of images, a table (CSV, Excel, JSON, NPZ …), a text file, or a folder of tables or texts"
+_SOURCES = "a folder of images, a table (CSV, Excel, JSON, NPZ …), a text file, or a folder of tables or texts"
 _TABLE_OPTIONS = ("label", "user", "column", "without", "standardise", "gaps", "predict", "decimal", "dates")
 _READING = ("encoding", "sheet", "label_marks")
 _OPTIONS: dict[str, Sequence[str]] = {
     "rows": _TABLE_OPTIONS,
-    "pixels": ("label", "user", "without"),
-    "encoded": ("label", "user", "without"),
-    "files": ("label", "user", "without"),
+    **dict.fromkeys(("pixels", "encoded", "files"), ("label", "user", "without")),
     "classified": ("text", "label", "user", "without", "tokenizer", "tokens"),
     "continued": ("text", "user", "without", *TEXT_OPTIONS[1:]),
 }
@@ -109,7 +107,7 @@ def read_parts(
         return read_saved(source)
     if source.is_dir():
         if not any(files_below(source, leave_out=leave_out)):
-            raise PreparationError(f"{source} has no files", hint=f"use {SOURCES}")
+            raise PreparationError(f"{source} has no files", hint=f"use {_SOURCES}")
         return read_folder(source, options, leave_out=leave_out, note=note)
     if is_mnist_images(source):
         options.reject_except((), "an IDX file")
@@ -225,7 +223,7 @@ def examples_of(
         if schema is None:
             parts = vectors_of(content, options, splitter, classes=classes, values=values, note=note)
         else:
-            parts = split_examples(vectors_like(content, schema, options, skip_unknown=True, note=note), splitter)
+            parts = _split(vectors_like(content, schema, options, skip_unknown=True, note=note), splitter)
         if isinstance(other, Table) and parts[0].table is not None:
             parts.append(vectors_like(other, parts[0].table, options, skip_unknown=schema is not None, note=note))
     elif isinstance(content, Mapping):
@@ -242,13 +240,9 @@ def examples_of(
             classes = like.manifest.classes
             parts = [_in_classes(part, classes, note) for part in parts]
         first, *others = parts
-        parts = split_examples(first, splitter)
-        parts += [part if classes else _in_classes(part, _labels(first), None) for part in others]
+        parts = _split(first, splitter)
+        parts += [part if classes else _in_classes(part, labels_in(first.entries), None) for part in others]
     return with_classes(parts, classes)
-
-
-def _labels(examples: Examples) -> list[str]:
-    return sorted({entry.label for entry in examples.entries if entry.label is not None})
 
 
 def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -> Examples:
@@ -256,7 +250,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
 
     `note` receives their number. Without `note`, raise PreparationError if there are any.
     """
-    labels = _labels(examples)
+    labels = labels_in(examples.entries)
     names = dict(zip(labels, as_classes(labels, classes), strict=True))
     unknown = sorted(set(names.values()).difference(classes))
     if unknown and note is None:
@@ -268,7 +262,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     kept = [index for index, entry in enumerate(entries) if entry.label not in unknown]
     if unknown and note is not None:
         note(f"skipped {count_of(len(entries) - len(kept), 'example')} of other classes: {some_of(unknown)}")
-    return replace(replace(examples, entries=entries).at(kept), skipped=examples.skipped)
+    return replace(examples, entries=entries).divided([kept])[0]
 
 
 def _used(table: Table, use: TableUse, options: SourceOptions, folder: Path, note: Note, *, is_first: bool) -> Part:
@@ -294,7 +288,7 @@ def _used(table: Table, use: TableUse, options: SourceOptions, folder: Path, not
 
 def _unsupported(source: Path) -> PreparationError:
     """Return the error for a source that is not a folder, a table or a text."""
-    hint = f"use {SOURCES}"
+    hint = f"use {_SOURCES}"
     if not source.exists():
         return PreparationError(f"{source} does not exist", hint=hint)
     if not source.is_file():
@@ -311,10 +305,9 @@ def _unsupported(source: Path) -> PreparationError:
     return PreparationError(f"{source} has an unsupported format", hint=hint)
 
 
-def split_examples(examples: Examples, splitter: Splitter) -> list[Examples]:
+def _split(examples: Examples, splitter: Splitter) -> list[Examples]:
     """Return the shuffled examples of the users, followed by the held-out ones if the splitter has a share."""
     entries = examples.entries
     is_quantity = examples.table is not None and isinstance(examples.table.label, QuantityLabel)
     labels = [None if is_quantity else entry.label for entry in entries]
-    first, *others = map(examples.at, splitter.indices([entry.user for entry in entries], labels))
-    return [replace(first, skipped=examples.skipped), *others]
+    return examples.divided(splitter.indices([entry.user for entry in entries], labels))

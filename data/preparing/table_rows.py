@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from shlex import quote
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,7 +17,15 @@ from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.splits import Splitter
-from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, column_of_counts, encode, positions_of, select_columns
+from fedbus.data.tables.columns import (
+    NOT_CHOSEN,
+    NOT_WANTED,
+    Selection,
+    column_of_counts,
+    encode,
+    positions_of,
+    select_columns,
+)
 from fedbus.data.tables.content import Content, Contents, may_be_id, read_as
 from fedbus.data.tables.label import (
     check_recurring,
@@ -29,7 +38,7 @@ from fedbus.data.tables.label import (
 )
 from fedbus.data.tables.notation import Notation, find_notation, units_in
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
-from fedbus.data.tables.table import Table
+from fedbus.data.tables.table import Table, object_column
 from fedbus.data.wording import Note, count_of, quoted, some_of, summarised
 
 _MANY_SKIPPED = 0.1
@@ -49,22 +58,56 @@ def vectors_of(
 
     `classes` and `values` are the classes and the number of values of the model to train, if there is one. `note`
     receives a sentence on each guess, and on skipped data.
+
+    Raises QuestionError if the label or the notation is unclear, and TableError if the table has no usable column.
     """
+    # These notes follow those on the whole schema.
     details: list[str] = []
-    indices: list[list[int]] = []
-
-    def split(rows: TableRows) -> list[int]:
-        usable, users = rows.usable.tolist(), users_of(rows.table, options.user)
-        labels = [None if isinstance(rows.labels, np.ndarray) else rows.labels[row] for row in usable]
-        indices.extend(replace(splitter, note=details.append).indices([users[row] for row in usable], labels))
-        return indices[0]
-
-    schema, rows = infer_rows(table, options, users=split, classes=classes, values=values, note=details.append)
+    user, label = options.user or table.user, options.label or table.label
+    _check_names(table, options, label, user)
+    others = [name for name in table.columns if name not in (user, *options.without)]
+    rows = _Rows(table, [*(options.column or others), *filter(None, [label])], options, details.append)
+    contents = rows.contents
+    if label is None:
+        label = find_label(table.source, contents.of(name for name in others if name not in options.column))
+    is_guess = options.predict is None and label not in table.classes
+    quantity = options.predict == "quantity" or (is_guess and is_quantity(contents[label]) and _are_numbers(classes))
+    unit = contents[label].unit if quantity else ""
+    _note_units(contents.of(options.column or others), details.append)
+    if quantity:
+        rows.read_quantities(label, unit)
+    else:
+        rows.read_classes(label, classes or ())
+        if is_guess and not classes:
+            check_recurring(table.source, label, rows.labels.tolist(), contents.of(others))
+    columns, left_out = _input_columns(
+        rows, [name for name in table.columns if name not in (label, user)], label, values
+    )
+    fill = options.gaps == "fill"
+    rows.read_values(columns, user, fill=fill, known=True)
+    strata = [None] * len(rows.labels) if quantity else rows.labels.tolist()
+    parts = replace(splitter, note=details.append).indices(users_of(rows.table, user), strata)
+    # Only the users' rows decide how gaps are filled, and which levels of a quantity there are.
+    predicted: ClassLabel | QuantityLabel
+    if quantity:
+        levels = tuple(map(float, classes)) if classes else levels_of(rows.labels[parts[0]])
+        low, high = float(rows.labels.min()), float(rows.labels.max())
+        predicted = QuantityLabel(name=label, low=low, high=high, levels=levels, unit=unit)
+    else:
+        found = classes or table.classes.get(label) or sorted_names(rows.labels.tolist())
+        predicted = ClassLabel(name=label, classes=bounded(tuple(found)))
+    schema = TableSchema(
+        columns=_filled(columns, rows.values[parts[0]]) if fill else columns,
+        label=predicted,
+        user=user,
+        left_out=left_out,
+        decimal=contents.notation.decimal,
+        day_first=contents.notation.day_first,
+    )
     _describe(schema, note)
     for sentence in details:
         note(sentence)
-    parts = [_vectors(rows, schema, rows.usable[part]) for part in indices]
-    return [replace(parts[0], skipped=rows.skipped), *parts[1:]]
+    return rows.examples(schema, parts)
 
 
 def vectors_like(
@@ -72,10 +115,156 @@ def vectors_like(
 ) -> Examples:
     """Convert the rows of a table into vectors with the schema of another one, in their order.
 
-    Rows with a class that the schema does not have are skipped with `skip_unknown`, and else refused.
+    The columns are found by their names. Rows with a class that the schema does not have are skipped with
+    `skip_unknown`. Otherwise, they raise PreparationError.
     """
-    rows = read_rows(table, schema, options, skip_unknown=skip_unknown, note=note)
-    return replace(_vectors(rows, schema, rows.usable), skipped=rows.skipped)
+    label = schema.label
+    names = [*(column.name for column in schema.columns), label.name]
+    table = table.naming([*names, *filter(None, [schema.user])])
+    table.column(label.name, "--label")
+    usual = Notation(schema.decimal, schema.day_first)
+    rows = _Rows(table, [name for name in names if name in table.columns], options, note, usual)
+    if isinstance(label, QuantityLabel):
+        rows.read_quantities(label.name, label.unit)
+    else:
+        rows.read_classes(label.name, label.classes)
+        known = set(label.classes)
+        if others := {row: text for row, text in enumerate(rows.labels.tolist()) if text not in known}:
+            unknown = sorted(set(others.values()))
+            if not skip_unknown:
+                how = (
+                    ": prepare the users' table without --held-out and with -o users, then run fedbus data prepare "
+                    f"{quote(table.source)} --like users -o held_out"
+                )
+                raise unknown_classes(table.source, unknown, label.classes, how)
+            note(f"skipped {count_of(len(others), 'row')} whose class the schema does not have: {some_of(unknown)}")
+            rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in others.items()})
+    rows.read_values(schema.columns, schema.user, fill=False, known=False)
+    return rows.examples(schema, [list(range(len(rows.labels)))])[0]
+
+
+class _Rows:
+    """The rows of a table on their way to vectors. Each step skips the rows that it cannot use.
+
+    Attributes:
+        labels: class of each row as a string, or its quantity as float64 [n], once they are read.
+        values: values of each row, float32 [n, values] with NaN for gaps, once they are read.
+    """
+
+    labels: NDArray[Any]
+    values: NDArray[np.float32]
+
+    def __init__(
+        self, table: Table, columns: Iterable[str], options: SourceOptions, note: Note, usual: Notation | None = None
+    ) -> None:
+        notation = find_notation(table, columns, decimal=options.decimal, day_first=options.day_first, usual=usual)
+        self.table, self.contents, self.options, self.note = table, Contents(table, notation), options, note
+        self._skipped: list[SkippedEntry] = []
+
+    def skip(self, reasons: Mapping[int, str]) -> NDArray[np.bool]:
+        """Remove the rows for which there is a reason, and return a mask of the others."""
+        kept = np.ones(len(self.labels), bool)
+        kept[list(reasons)] = False
+        if reasons:
+            self._skipped += [SkippedEntry(source=self.table.row(row), reason=why) for row, why in reasons.items()]
+            self.table, self.labels = self.table.at(kept), self.labels[kept]
+            self.contents = Contents(self.table, self.contents.notation)
+        return kept
+
+    def read_quantities(self, label: str, unit: str) -> None:
+        """Read the labels as numbers with this unit."""
+        if self.table.columns[label].ndim > 1:
+            # This refuses an array with several numbers in each row.
+            self.table.texts(label, "--label")
+        content = read_as("number", self.table.cells(label), self.contents.notation, unit=unit)
+        self.labels = content.numbers.astype(np.float64).ravel()
+        self._skip_unlabelled(label, np.flatnonzero(np.isnan(self.labels)).tolist())
+
+    def read_classes(self, label: str, classes: Sequence[str]) -> None:
+        """Read the labels as classes, in the spelling of `classes` if there are any."""
+        labels = labels_of(self.table, label, self.options, classes=classes, note=self.note)
+        self.labels = object_column(labels)
+        self._skip_unlabelled(label, [row for row, text in enumerate(labels) if text is None])
+        if classes:
+            self.labels[:] = as_classes(self.labels.tolist(), classes)
+
+    def _skip_unlabelled(self, label: str, rows: Sequence[int]) -> None:
+        if len(rows) == len(self.labels):
+            raise TableError(f"{self.table.source}: no row has a label in the column {label}", hint="see --label")
+        if rows:
+            self.note(f"skipped {count_of(len(rows), 'row')} without a label, such as {self.table.row(rows[0])}")
+        self.skip(dict.fromkeys(rows, f"no label in column {label}"))
+
+    def read_values(self, columns: Sequence[Column], user: str | None, *, fill: bool, known: bool) -> None:
+        """Encode the columns, and skip rows with gaps that neither `fill` nor the columns fill. See `encode`."""
+        table = self.table
+        self.values, notes = encode(table, columns, self.contents, known=known)
+        for sentence in notes:
+            self.note(sentence)
+        missing = np.isnan(self.values)
+        for column, at in positions_of(columns):
+            if isinstance(column, CategoryColumn):
+                # An empty cell has no category. It is a gap only if the whole row is empty.
+                missing[:, at] = fill & ~self.values[:, at].any(axis=1, keepdims=True)
+            elif column.gap is not None:
+                missing[:, at] = False
+        incomplete = np.flatnonzero(missing.all(axis=1) if fill else missing.any(axis=1)).tolist()
+        if not incomplete:
+            return
+        names = [column.name for column, at in positions_of(columns) for _ in range(at.start, at.stop)]
+        reasons = {row: f"no value in column {names[missing[row].argmax()]}" for row in incomplete}
+        if len(reasons) == len(table):
+            raise TableError(
+                f"every row of {table.source} lacks a value; {table.row(0)}: {reasons[0]}",
+                hint="add --gaps fill, or leave columns out: --without NAME, once for each",
+            )
+        lost = f"skipped {count_of(len(reasons), 'row')} with a gap"
+        of_class = _greatest_loss("class", self.labels.tolist(), reasons, 0.5) if self.labels.dtype == object else ""
+        if of_class or len(reasons) > _MANY_SKIPPED * len(table):
+            of_user = _greatest_loss("user", users_of(table, user), reasons, 0) if user in table.columns else ""
+            lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{of_class}{of_user}"
+        self.note(f"{lost}; --gaps fill keeps them, with the mean of the column")
+        self.values = self.values[self.skip(reasons)]
+
+    def examples(self, schema: TableSchema, parts: Iterable[list[int]]) -> list[Examples]:
+        """Return the rows of each part, with gaps filled and labels named as in the schema."""
+        for column, at in positions_of(schema.columns):
+            if not isinstance(column, CategoryColumn) and column.gap is not None:
+                values = self.values[:, at]
+                values[np.isnan(values)] = column.gap
+        if isinstance(schema.label, QuantityLabel):
+            labels = nearest_levels(self.labels, schema.label.levels)
+            classes = tuple(map(level_name, schema.label.levels))
+        else:
+            labels, classes = self.labels.tolist(), schema.label.classes
+        users = users_of(self.table, schema.user if schema.user in self.table.columns else None)
+        entries = row_entries(self.table, labels, users)
+        whole = Examples(self.values, entries, classes, schema.value_names, skipped=tuple(self._skipped), table=schema)
+        return whole.divided(parts)
+
+
+def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | None) -> Selection:
+    """Choose the columns of an example among `names`, and note doubtful ones. `values` is the input size of a model."""
+    table, options = rows.table, rows.options
+    chosen = [name for name in options.column if name != label]
+    selection = select_columns(
+        rows.contents, names, chosen=chosen, without=options.without, nameless=table.nameless, values=values
+    )
+    if not selection.columns:
+        reasons = some_of([f"{column.name}: {column.reason}" for column in selection.left_out])
+        raise TableError(f"{table.source} has no columns except labels" + (f" ({reasons})" if reasons else ""))
+    if options.column:
+        return selection
+    if counts := column_of_counts(selection.columns):
+        rows.note(
+            f"{counts} may be the number of people or things in each row, but is used as an input; if it is, write a "
+            f"row for each of them, and leave the column out: --without {quote(counts)}"
+        )
+    for name in (column.name for column in selection.columns if may_be_id(column.name, rows.contents[column.name])):
+        rows.note(
+            f"warning: {name} may be an id, but is used as an input; to leave it out, add --without {quote(name)}"
+        )
+    return selection
 
 
 def users_of(table: Table, user: str | None) -> list[str | None]:
@@ -86,33 +275,10 @@ def users_of(table: Table, user: str | None) -> list[str | None]:
     return [None if name is None else name[:MAX_ID] for name in table.texts(user, "--user")]
 
 
-def _vectors(rows: TableRows, schema: TableSchema, indices: NDArray[np.int64]) -> Examples:
-    """Return some rows as vectors, with gaps filled and labels named as in the schema."""
-    values = rows.values[indices]
-    for column, at in positions_of(schema.columns):
-        if not isinstance(column, CategoryColumn) and column.gap is not None:
-            part = values[:, at]
-            part[np.isnan(part)] = column.gap
-    if isinstance(schema.label, QuantityLabel):
-        labels: Sequence[str] = nearest_levels(np.asarray(rows.labels)[indices], schema.label.levels)
-        classes = tuple(map(level_name, schema.label.levels))
-    else:
-        labels = [str(rows.labels[index]) for index in indices.tolist()]
-        classes = schema.label.classes
-    users = users_of(rows.table, schema.user if schema.user in rows.table.columns else None)
-    entries = row_entries(rows.table, indices.tolist(), labels, [users[index] for index in indices.tolist()])
-    return Examples(values, entries, classes, schema.value_names, table=schema)
-
-
-def row_entries(
-    table: Table, rows: Sequence[int], labels: Sequence[str | None], users: Sequence[str | None]
-) -> list[ImageEntry]:
-    """Return the manifest entries of some rows. `labels` and `users` have one item for each of these rows."""
-    names = [table.row(row) for row in rows]
-    return [
-        ImageEntry(id=name, source=name, label=label, user=user)
-        for name, label, user in zip(names, labels, users, strict=True)
-    ]
+def row_entries(table: Table, labels: Sequence[str | None], users: Sequence[str | None]) -> list[ImageEntry]:
+    """Return the manifest entry of each row."""
+    rows = zip(map(table.row, range(len(table))), labels, users, strict=True)
+    return [ImageEntry(id=name, source=name, label=label, user=user) for name, label, user in rows]
 
 
 def _describe(schema: TableSchema, note: Note) -> None:
@@ -133,151 +299,6 @@ def _describe(schema: TableSchema, note: Note) -> None:
         note(f"left out: {some_of(left_out, 20)}; --column chooses other columns, once for each")
 
 
-@dataclass(frozen=True)
-class TableRows:
-    """The rows of a table that have a label.
-
-    Attributes:
-        table: the table with these rows.
-        values: values of each row, float32 [n, values], with NaN for gaps.
-        labels: class of each row, or its quantity as float64 [n].
-        usable: indices of the rows without gaps that the schema does not fill, int64.
-        skipped: all other rows of the file, with the reason.
-    """
-
-    table: Table
-    values: NDArray[np.float32]
-    labels: Sequence[str] | NDArray[np.float64]
-    usable: NDArray[np.int64]
-    skipped: tuple[SkippedEntry, ...]
-
-
-def infer_rows(
-    table: Table,
-    options: SourceOptions,
-    *,
-    users: Callable[[TableRows], Sequence[int]],
-    classes: Sequence[str] | None = None,
-    values: int | None = None,
-    note: Note,
-) -> tuple[TableSchema, TableRows]:
-    """Infer the schema of a table, and read its rows.
-
-    Args:
-        table: the table.
-        options: choose the columns, or settle how the table is written.
-        users: returns which of the usable rows belong to users. Only their values decide how gaps are filled, and
-            which levels of a quantity there are.
-        classes: class names of the model to train, if there is one.
-        values: number of values that this model takes.
-        note: receives a sentence on each guess, and on skipped data.
-
-    Raises QuestionError if the label or the notation is unclear, and TableError if the table has no usable column.
-    """
-    user = options.user or table.user
-    label = options.label or table.label
-    _check_names(table, options, label, user)
-    others = [name for name in table.columns if name not in (user, *options.without)]
-    notation = _notation(table, [*(options.column or others), *filter(None, [label])], options)
-    contents = Contents(table, notation)
-    if label is None:
-        label = find_label(table.source, {name: contents[name] for name in others if name not in options.column})
-    quantity = options.predict == "quantity" or (
-        options.predict is None
-        and label not in table.classes
-        and is_quantity(contents[label])
-        and _are_numbers(classes or ())
-    )
-    unit = contents[label].unit if quantity else ""
-    _note_units({name: contents[name] for name in options.column or others}, note)
-    table, labels, skipped = _labelled(
-        table, label, notation, unit, options, classes or (), quantity=quantity, note=note
-    )
-    if not isinstance(labels, np.ndarray):
-        if classes:
-            labels = as_classes(labels, classes)
-        elif options.predict is None and label not in table.classes:
-            check_recurring(table.source, label, labels, {name: contents[name] for name in others})
-    contents = Contents(table, notation) if skipped else contents
-    selection = select_columns(
-        contents,
-        [name for name in table.columns if name not in (label, user)],
-        chosen=[name for name in options.column if name != label],
-        without=options.without,
-        nameless=table.nameless,
-        values=values,
-    )
-    if not selection.columns:
-        reasons = some_of([f"{column.name}: {column.reason}" for column in selection.left_out])
-        raise TableError(f"{table.source} has no columns except labels" + (f" ({reasons})" if reasons else ""))
-    if not options.column and (counts := column_of_counts(selection.columns)):
-        note(
-            f"{counts} may be the number of people or things in each row, but is used as an input; if it is, write a "
-            f"row for each of them, and leave the column out: --without {quote(counts)}"
-        )
-    for name in (column.name for column in selection.columns if not options.column):
-        if may_be_id(name, contents[name]):
-            note(f"warning: {name} may be an id, but is used as an input; to leave it out, add --without {quote(name)}")
-    fill = options.gaps == "fill"
-    rows = _read(table, selection.columns, contents, labels, skipped, user, fill=fill, known=True, note=note)
-    of_users = rows.usable[list(users(rows))]
-    schema = TableSchema(
-        columns=_filled(selection.columns, rows.values[of_users]) if fill else selection.columns,
-        label=_label_entry(label, rows, of_users, classes or table.classes.get(label), unit),
-        user=user,
-        left_out=selection.left_out,
-        decimal=notation.decimal,
-        day_first=notation.day_first,
-    )
-    return schema, rows
-
-
-def read_rows(
-    table: Table, schema: TableSchema, options: SourceOptions, *, skip_unknown: bool, note: Note
-) -> TableRows:
-    """Read the rows of a table with the schema of another one. Its columns are found by their names.
-
-    Rows with a class that the schema does not have are skipped with `skip_unknown`. Otherwise, raise PreparationError.
-    """
-    label = schema.label
-    names = [*(column.name for column in schema.columns), label.name]
-    table = table.naming([*names, *filter(None, [schema.user])])
-    table.column(label.name, "--label")
-    usual = Notation(schema.decimal, schema.day_first)
-    names = [name for name in names if name in table.columns]
-    notation = _notation(table, names, options, usual)
-    table, labels, skipped = _labelled(
-        table,
-        label.name,
-        notation,
-        label.unit if isinstance(label, QuantityLabel) else "",
-        options,
-        label.classes if isinstance(label, ClassLabel) else (),
-        quantity=isinstance(label, QuantityLabel),
-        note=note,
-    )
-    if isinstance(label, ClassLabel):
-        labels = as_classes([str(text) for text in labels], label.classes)
-        unknown = {*labels}.difference(label.classes)
-        if unknown and not skip_unknown:
-            how = (
-                ": prepare the users' table without --held-out and with -o users, then run fedbus data prepare "
-                f"{quote(table.source)} --like users -o held_out"
-            )
-            raise unknown_classes(table.source, sorted(unknown), label.classes, how)
-        if unknown:
-            known = np.array([text not in unknown for text in labels])
-            count = len(labels) - int(np.count_nonzero(known))
-            note(f"skipped {count_of(count, 'row')} whose class the schema does not have: {some_of(sorted(unknown))}")
-            skipped += tuple(
-                SkippedEntry(source=table.row(row), reason=f"the schema has no class {quoted(labels[row])}")
-                for row in np.flatnonzero(~known).tolist()
-            )
-            table, labels = table.at(known), [text for text in labels if text not in unknown]
-    contents = Contents(table, notation)
-    return _read(table, schema.columns, contents, labels, skipped, schema.user, fill=False, known=False, note=note)
-
-
 def labels_of(
     table: Table, label: str | None, options: SourceOptions, *, classes: Sequence[str] = (), note: Note
 ) -> list[str | None]:
@@ -295,10 +316,6 @@ def labels_of(
     for sentence in notes:
         note(sentence)
     return labels
-
-
-def _notation(table: Table, columns: Iterable[str], options: SourceOptions, usual: Notation | None = None) -> Notation:
-    return find_notation(table, columns, decimal=options.decimal, day_first=options.day_first, usual=usual)
 
 
 def _note_units(contents: Mapping[str, Content], note: Note) -> None:
@@ -326,88 +343,15 @@ def _check_names(table: Table, options: SourceOptions, label: str | None, user: 
     table.check_lengths([*(options.column or table.columns), *filter(None, [label])])
 
 
-def _are_numbers(classes: Sequence[str]) -> bool:
+def _are_numbers(classes: Sequence[str] | None) -> bool:
     """Return whether all classes may be levels of a quantity."""
     try:
-        return all(np.isfinite(float(name)) for name in classes)
+        return all(np.isfinite(float(name)) for name in classes or ())
     except ValueError:
         return False
 
 
-def _labelled(
-    table: Table,
-    label: str,
-    notation: Notation,
-    unit: str,
-    options: SourceOptions,
-    classes: Sequence[str],
-    *,
-    quantity: bool,
-    note: Note,
-) -> tuple[Table, Sequence[str] | NDArray[np.float64], tuple[SkippedEntry, ...]]:
-    """Return the rows of a table that have a label, their labels, and the other rows."""
-    if quantity:
-        amounts = read_as("number", table.cells(label), notation, unit=unit).numbers.astype(np.float64)
-        has_label = ~np.isnan(amounts)
-    else:
-        labels = labels_of(table, label, options, classes=classes, note=note)
-        has_label = np.array([text is not None for text in labels], bool)
-    if not has_label.any():
-        raise TableError(f"{table.source}: no row has a label in the column {label}", hint="see --label")
-    without = np.flatnonzero(~has_label).tolist()
-    if without:
-        note(f"skipped {count_of(len(without), 'row')} without a label, such as {table.row(without[0])}")
-    skipped = tuple(SkippedEntry(source=table.row(row), reason=f"no label in column {label}") for row in without)
-    if quantity:
-        return table.at(has_label), amounts[has_label], skipped
-    return table.at(has_label), [text for text in labels if text is not None], skipped
-
-
-def _read(
-    table: Table,
-    columns: Sequence[Column],
-    contents: Contents,
-    labels: Sequence[str] | NDArray[np.float64],
-    skipped: tuple[SkippedEntry, ...],
-    user: str | None,
-    *,
-    fill: bool,
-    known: bool,
-    note: Note,
-) -> TableRows:
-    """Encode the rows of a table, and find those with gaps that are not filled."""
-    encoded = encode(table, columns, contents, known=known)
-    for sentence in encoded.notes:
-        note(sentence)
-    missing = np.isnan(encoded.values)
-    for column, at in positions_of(columns):
-        if isinstance(column, CategoryColumn):
-            # An empty cell has no category. It is a gap only if the whole row is empty.
-            missing[:, at] = fill & ~encoded.values[:, at].any(axis=1, keepdims=True)
-        elif column.gap is not None:
-            missing[:, at] = False
-    incomplete = missing.all(axis=1) if fill else missing.any(axis=1)
-    if not incomplete.any():
-        return TableRows(table, encoded.values, labels, np.arange(len(table)), skipped)
-    names = [column.name for column, at in positions_of(columns) for _ in range(at.start, at.stop)]
-    reasons = {row: f"no value in column {names[missing[row].argmax()]}" for row in np.flatnonzero(incomplete).tolist()}
-    first = next(iter(reasons))
-    if len(reasons) == len(table):
-        raise TableError(
-            f"every row of {table.source} lacks a value; {table.row(first)}: {reasons[first]}",
-            hint="add --gaps fill, or leave columns out: --without NAME, once for each",
-        )
-    lost = f"skipped {count_of(len(reasons), 'row')} with a gap"
-    of_class = "" if isinstance(labels, np.ndarray) else _greatest_loss("class", labels, reasons, above=0.5)
-    if of_class or len(reasons) > _MANY_SKIPPED * len(table):
-        of_user = _greatest_loss("user", table.texts(user, "--user"), reasons) if user and user in table.columns else ""
-        lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{of_class}{of_user}"
-    note(f"{lost}; --gaps fill keeps them, with the mean of the column")
-    entries = [SkippedEntry(source=table.row(row), reason=reason) for row, reason in reasons.items()]
-    return TableRows(table, encoded.values, labels, np.flatnonzero(~incomplete), (*skipped, *entries))
-
-
-def _greatest_loss(group: str, names: Sequence[str | None], skipped: Iterable[int], *, above: float = 0) -> str:
+def _greatest_loss(group: str, names: Sequence[str | None], skipped: Iterable[int], above: float) -> str:
     """Name the user or class that loses the largest share of rows, if it is `above`, as the end of a sentence."""
     rows, lost = Counter(names), Counter(name for row in skipped if (name := names[row]) is not None)
     most = max(lost, key=lambda name: (lost[name] / rows[name], lost[name]), default=None)
@@ -424,16 +368,3 @@ def _filled(columns: Sequence[Column], values: NDArray[np.float32]) -> tuple[Col
         else column.model_copy(update={"gap": float(np.nanmean(values[:, at], dtype=np.float64))})
         for column, at in positions_of(columns)
     )
-
-
-def _label_entry(
-    name: str, rows: TableRows, users: NDArray[np.int64], classes: Sequence[str] | None, unit: str
-) -> ClassLabel | QuantityLabel:
-    """Describe the label column: with `classes` if they are known, or else with those that occur."""
-    if isinstance(rows.labels, np.ndarray):
-        amounts = rows.labels[rows.usable]
-        levels = tuple(map(float, classes)) if classes else levels_of(rows.labels[users])
-        low, high = float(amounts.min()), float(amounts.max())
-        return QuantityLabel(name=name, low=low, high=high, levels=levels, unit=unit)
-    found = classes or sorted_names(rows.labels[row] for row in rows.usable.tolist())
-    return ClassLabel(name=name, classes=bounded(tuple(found)))

@@ -92,7 +92,7 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
         note(f"a model learns to continue the texts in the column {text}{classified}{more}")
         return TableUse("continued", text)
     if label is None:
-        label = find_label(table.source, {name: contents[name] for name in others})
+        label = find_label(table.source, contents.of(others))
         others.remove(label)
     inputs = [name for name in others if name not in table.nameless and name.lower() != USER]
     if any(not useless(name, contents[name]) for name in inputs):
@@ -138,7 +138,7 @@ def _label(table: Table, options: SourceOptions, images: str, note: Note) -> str
     contents = Contents(table, Notation())
     others = [name for name in table.columns if name not in (images, options.user, table.user, *options.without)]
     with suppress(QuestionError):
-        return find_label(table.source, {name: contents[name] for name in others})
+        return find_label(table.source, contents.of(others))
     if labels := possible_labels(contents, others):
         note(f"no column is clearly the label of the images; it may be {some_of(labels)}: --label {quote(labels[0])}")
     return None
@@ -155,13 +155,13 @@ def _pixels(table: Table, columns: Sequence[str]) -> str | None:
 
 def possible_labels(contents: Contents, columns: Sequence[str]) -> list[str]:
     """Return the columns that may be a label, that with the fewest classes first."""
-    names = label_choices({name: contents[name] for name in columns})
+    names = label_choices(contents.of(columns))
     return sorted(filter(lambda name: _recurs(contents[name]), names), key=lambda name: contents[name].distinct)
 
 
 def _recurs(content: Content) -> bool:
     """Return whether a column may have classes: words, yes and no, or whole numbers with several rows for each."""
-    is_whole = content.kind == "words" or not np.any(content.numbers % 1 > 0)
+    is_whole = content.kind == "words" or not content.has_fractions
     return is_whole and 2 <= content.distinct <= content.filled / 2
 
 

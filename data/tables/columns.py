@@ -103,12 +103,12 @@ def width_of(columns: Sequence[Column]) -> int:
 
 def _selection(contents: Mapping[str, Content], reasons: Mapping[str, str]) -> Selection:
     return Selection(
-        tuple(describe_column(name, contents[name]) for name, reason in reasons.items() if not reason),
+        tuple(_describe_column(name, contents[name]) for name, reason in reasons.items() if not reason),
         tuple(LeftOutColumn(name=name, reason=reason) for name, reason in reasons.items() if reason),
     )
 
 
-def describe_column(name: str, content: Content) -> Column:
+def _describe_column(name: str, content: Content) -> Column:
     """Return the entry of a column in the schema."""
     if content.kind == "yes-no":
         return YesNoColumn(name=name)

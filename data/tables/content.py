@@ -20,7 +20,7 @@ from fedbus.data.tables.table import Cells, Table, distinct_cells
 
 Kind = Literal["number", "date", "yes-no", "words"]
 _AMOUNTS: tuple[Kind, ...] = ("number", "date")
-PEEKED = 1_000
+_PEEKED = 1_000
 """Distinct cells that show whether a column has numbers, dates, or yes and no at all."""
 MOST = 0.8
 """Smallest share of readable cells in a column of numbers or dates. The others are mistakes, or marks as in `<0.1`."""
@@ -70,6 +70,11 @@ class Content:
     def unit(self) -> str:
         """The unit of all cells, if they are numbers with one."""
         return self.cells.unit if self.cells else ""
+
+    @property
+    def has_fractions(self) -> bool:
+        """Whether any of its numbers is not whole."""
+        return bool(np.any(self.numbers % 1 > 0))
 
     @cached_property
     def distinct(self) -> int:
@@ -131,7 +136,7 @@ def _typed(kind: Kind, column: NDArray[Any]) -> NDArray[Any]:
     return np.where(np.isin(column, (0, 1)), column, np.nan) if kind == "yes-no" else column
 
 
-def content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
+def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
     """Find out what a column contains."""
     if isinstance(column, np.ndarray):
         if column.dtype != object:
@@ -139,14 +144,14 @@ def content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
             return read_as(kinds.get(column.dtype.kind, "number"), column, notation)
         column = distinct_cells(column)
     values = column.values
-    start = {str(value).lower() for value in values[:PEEKED]}
+    start = {str(value).lower() for value in values[:_PEEKED]}
     if start <= YES | NO and len(start & YES) == len(start & NO) == 1:
         return read_as("yes-no", column, notation)
     words = read_as("words", column, notation)
     if not values or any(isinstance(value, str) and is_code(value) for value in values):
         return words
     amounts = without_unit(column)
-    peeked = Cells(amounts.values[:PEEKED], np.arange(min(PEEKED, len(values))))
+    peeked = Cells(amounts.values[:_PEEKED], np.arange(min(_PEEKED, len(values))))
     for kind in _AMOUNTS:
         if 2 * read_as(kind, peeked, notation, unit="").filled > len(peeked.values):
             content = read_as(kind, amounts, notation, unit="")
@@ -168,11 +173,15 @@ class Contents(Mapping[str, Content]):
     def __getitem__(self, name: str) -> Content:
         if name not in self._read:
             cells = self._table.cells(name)
-            content = content_of(cells, self.notation)
+            content = _content_of(cells, self.notation)
             # Two codes need no more than one value.
             is_coded = name in self._table.nominal and (content.distinct > 2 or content.unreadable > 0)
             self._read[name] = read_as("words", cells, self.notation) if is_coded else content
         return self._read[name]
+
+    def of(self, names: Iterable[str]) -> dict[str, Content]:
+        """Return the contents of some columns."""
+        return {name: self[name] for name in names}
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._table.columns)
@@ -206,7 +215,7 @@ def useless(name: str, content: Content) -> str:
 
 def is_id(name: str, content: Content) -> bool:
     """Return whether a column has ids, by its name. Their values may recur, for example for a patient."""
-    whole = content.kind == "words" or (content.kind == "number" and not np.any(content.numbers % 1 > 0))
+    whole = content.kind == "words" or (content.kind == "number" and not content.has_fractions)
     return whole and _ID.fullmatch(name) is not None
 
 
@@ -230,14 +239,14 @@ def may_be_time(content: Content) -> bool:
 def _are_whole(content: Content) -> bool:
     """Return whether a column has a whole number in each row, and enough rows that this is no chance."""
     is_long = content.kind == "number" and content.numbers.ndim == 1 and content.filled >= MANY_ROWS
-    return is_long and not np.any(content.numbers % 1 > 0)
+    return is_long and not content.has_fractions
 
 
 def has_sentences(cells: Any) -> bool:
     """Return whether the cells of a column are sentences or longer texts, which hardly recur."""
     if not isinstance(cells, Cells) or 2 * len(cells.values) <= cells.filled:
         return False
-    texts = [value for value in cells.values[:PEEKED] if isinstance(value, str)]
+    texts = [value for value in cells.values[:_PEEKED] if isinstance(value, str)]
     return bool(texts) and sum(map(len, texts)) > _TEXT_LENGTH * len(texts) and any(" " in text for text in texts)
 
 

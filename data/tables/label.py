@@ -15,7 +15,7 @@ from fedbus.data.errors import QuestionError
 from fedbus.data.tables.content import Content, is_id, is_row_number, may_be_id, may_be_time
 from fedbus.data.tables.marks import folded, is_gap, is_value, plain, plain_label, without_stop
 from fedbus.data.tables.table import as_text
-from fedbus.data.wording import count_of, quoted, short, some_of, summarised
+from fedbus.data.wording import count_of, listed, quoted, some_of, summarised
 
 LabelMarks = Literal["class", "gap"]
 LABELS = ("label", "labels", "class", "target", "y")
@@ -52,7 +52,7 @@ def find_label(source: str, contents: Mapping[str, Content]) -> str:
     if len(likely) == 1 and likely[0] in (names[0], names[-1]):
         return likely[0]
     choices = label_choices(contents)
-    shown = some_of([short(name) for name in contents], 20)
+    shown = listed(contents, 20)
     examples = ", or ".join(f"--label {name!r} with {_some_values(contents[name])}" for name in choices[:2])
     raise QuestionError(
         f"{source} has no column with a usual name for labels; it has {shown}",
@@ -114,7 +114,7 @@ def _hardly_recur(classes: int, rows: int) -> bool:
 
 def _has_classes(content: Content) -> bool:
     """Return whether a column has few values that recur: words, yes and no, or two whole numbers."""
-    if content.kind == "number" and np.any(content.numbers % 1 > 0):
+    if content.kind == "number" and content.has_fractions:
         return False
     most = {"words": _MANY, "yes-no": 2, "number": 2}.get(content.kind, 0)
     return content.numbers.ndim == 1 and 2 <= content.distinct <= most and content.filled >= 3 * content.distinct
@@ -126,7 +126,7 @@ def is_quantity(content: Content) -> bool:
         return False
     if content.distinct <= _MANY:
         return content.distinct > 0.8 * content.filled
-    return content.filled < _ROWS_PER_CLASS * content.distinct or bool(np.any(content.numbers % 1 > 0))
+    return content.filled < _ROWS_PER_CLASS * content.distinct or content.has_fractions
 
 
 def levels_of(quantities: NDArray[np.float64]) -> tuple[float, ...]:

@@ -129,20 +129,17 @@ def find_notation(
     """
     texts = {name: without_unit(cells) for name in columns if isinstance(cells := table.cells(name), Cells)}
     if decimal is None:
-        decimal = find_decimal(texts, usual=usual.decimal if usual else None, commas=table.commas)
+        decimal = _find_decimal(texts, usual=usual.decimal if usual else None, commas=table.commas)
     if day_first is None:
         # Countries with decimal commas write the day first.
-        day_first = find_day_first(texts, usual=usual.day_first if usual else True if decimal == "," else None)
+        day_first = _find_day_first(texts, usual=usual.day_first if usual else True if decimal == "," else None)
     return Notation(decimal, day_first)
 
 
-def find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas: bool) -> Decimal:
-    """Return the decimal sign that the cells of a table show.
+def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas: bool) -> Decimal:
+    """Return the decimal sign that the columns of text show, or else `usual`, the sign in similar tables.
 
-    Args:
-        columns: the columns of text.
-        usual: the sign in similar tables, which decides if the cells do not.
-        commas: whether commas separate the cells. Programs that write such files use decimal points.
+    `commas` is true if commas separate the cells. Programs that write such files use decimal points.
 
     Raises QuestionError if no cell shows it, but `1.234` may be 1234, or if columns have different signs.
     """
@@ -225,7 +222,7 @@ def days_as_dates(days: NDArray[np.float64]) -> NDArray[np.datetime64]:
     return microseconds
 
 
-def find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool:
+def _find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool:
     """Return whether the day comes first in dates such as 13/05/2024.
 
     `usual` decides if no date shows it. Without it, raise QuestionError if there are such dates.

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
 from fedbus.data.tables.marks import GAPS, folded, plain
-from fedbus.data.wording import short, some_of
+from fedbus.data.wording import listed, some_of
 
 _SIMILAR = 0.6
 """Smallest similarity of a misspelt name to that of a column, so that one letter of three may differ."""
@@ -133,7 +133,7 @@ class Table:
     @property
     def names(self) -> str:
         """Names of the first columns, for a message."""
-        return some_of([short(name) for name in self.columns], 20)
+        return listed(self.columns, 20)
 
     @property
     def row_numbers(self) -> NDArray[np.int64]:
@@ -231,8 +231,10 @@ class Table:
         if rows.dtype == bool and rows.all():
             return self
         indices = np.flatnonzero(rows) if rows.dtype == bool else rows
+        # Arrays of another length do not belong to the rows.
+        count = len(self)
         return replace(
-            self.with_columns({name: column[indices] for name, column in self.columns.items()}),
+            self.with_columns({name: cells[indices] for name, cells in self.columns.items() if len(cells) == count}),
             numbers=self.row_numbers[indices],
             files=[self.files[index] for index in indices.tolist()] if self.files else (),
         )
@@ -266,6 +268,11 @@ def as_column(cells: Sequence[Any]) -> NDArray[Any]:
         with suppress(ValueError, TypeError):
             array = np.array(cells)
             return array if array.dtype.kind in "iufb" else np.array(cells, object)
+    return object_column(cells)
+
+
+def object_column(cells: Sequence[Any]) -> NDArray[Any]:
+    """Return cells as an array [n] of Python objects, even if they are lists."""
     column = np.empty(len(cells), object)
     column[:] = cells
     return column
