@@ -24,7 +24,8 @@ from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, run_tasks
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import LEARNING_RATE, TaskSpec
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.engines.many_users import ManyUsersEngine

@@ -66,7 +66,7 @@ def task(size: int, folder: Path) -> Callable[[], object]:
     from fedbus.agents.core.learning.task import TaskInputs, run_task
     from fedbus.agents.core.learning.task_types import open_task_type
     from fedbus.agents.core.schemas.events import TaskAssigned
-    from fedbus.agents.core.schemas.run_config import TaskSpec
+    from fedbus.agents.core.schemas.task_spec import TaskSpec
     from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
     from fedbus.agents.runtime.engines import open_engine
     from fedbus.artifacts.manifest import TRAINABLE, artifact_paths, load_manifest

@@ -28,7 +28,8 @@ from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import LEARNING_RATE, LEARNING_RATE_DECAY, AugmentationSpec, TaskSpec
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE, LEARNING_RATE_DECAY, AugmentationSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.runtime.run_control.run_setup import user_name

@@ -10,7 +10,8 @@ from fedbus.agents.core.client_protocol import messages
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.agents.core.schemas.run_config import AugmentationSpec, TaskSpec
+from fedbus.agents.core.schemas.run_config import AugmentationSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.values import Ref
 
 LEASE = "shop.1.user-007.1"

@@ -31,7 +31,8 @@ from fedbus.agents.core.learning.encodings import BLOCK, encode_update
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.agents.core.schemas.run_config import AugmentationSpec, TaskSpec
+from fedbus.agents.core.schemas.run_config import AugmentationSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.gateway.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.artifacts.manifest import (

@@ -35,9 +35,10 @@ from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION, TaskSpec
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_results import BINS, MOST_LISTED, UserSummary

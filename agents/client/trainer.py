@@ -27,7 +27,7 @@ from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, encode_up
 from fedbus.agents.core.learning.task_types import check_task_type, open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError

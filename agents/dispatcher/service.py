@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     TaskAssigned,
 )
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.event_loop import LiveAgent
 from fedbus.agents.runtime.metric_values import MetricValue, RoundStatus, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition

@@ -10,8 +10,8 @@ import logging
 
 from fedbus.agents.core.client_protocol.runs import RECALLED_EVENTS, Runs
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.run_config import ManifestFiles
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.runtime.start_position import run_boundaries
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

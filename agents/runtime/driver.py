@@ -28,7 +28,7 @@ from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, ReadDataset, 
 from fedbus.agents.core.rounds.server_update import NewArray, in_memory
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import DEFAULT_TYPE, Objects

@@ -17,7 +17,7 @@ from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.engines import choose, open_engine
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.schemas.values import Ref

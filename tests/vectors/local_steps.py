@@ -14,7 +14,7 @@ from fedbus.agents.core.learning.local_method import UserVectors, personal_param
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.manifest import TrainableTensor
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.schemas.values import Ref

@@ -40,7 +40,8 @@ from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.agents.core.schemas.run_config import AugmentationSpec, TaskSpec
+from fedbus.agents.core.schemas.run_config import AugmentationSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER, build_optimizer
 from fedbus.artifacts.engines.ort_training import with_learning_rate
 from fedbus.artifacts.normalisation import pixel_table

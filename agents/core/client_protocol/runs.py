@@ -28,8 +28,9 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, ManifestFiles, QuorumSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, QuorumSpec, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.core.views.best import best_json
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.schemas.envelope import Stored

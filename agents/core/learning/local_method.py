@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine, Tensor, Trainer
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.manifest import TrainableTensor
 
 Vector = NDArray[np.float32]

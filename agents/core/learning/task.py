@@ -30,7 +30,7 @@ from fedbus.agents.core.learning.selection import choose
 from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import MAX_LOSSES, UpdateMetrics
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 
 T = TypeVar("T")

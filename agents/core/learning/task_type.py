@@ -17,7 +17,7 @@ from fedbus.agents.core.learning.interfaces import Batch, Tensor
 from fedbus.agents.core.learning.scores import ModelScores, losses, scores
 from fedbus.agents.core.learning.selection import shuffled_batches
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 
 OUTPUT_VALUES = 1 << 24
 """Most logits to predict at a time, 64 MB as float32.

@@ -45,8 +45,9 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     TaskAssigned,
 )
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig, TaskSpec
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

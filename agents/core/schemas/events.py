@@ -16,8 +16,9 @@ from pydantic import AwareDatetime, Field
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, Count, Halves, Loss, Score, UpdateMetrics, UploadTimings
-from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, ManifestFiles, RunConfig, TaskSpec
+from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, RunConfig
 from fedbus.agents.core.schemas.run_dataset import PartitionName, RunDataset
+from fedbus.agents.core.schemas.task_spec import ManifestFiles, TaskSpec
 from fedbus.bus.schemas.payload import (
     BULK,
     EVERY_ROLE,

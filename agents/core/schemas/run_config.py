@@ -1,22 +1,18 @@
-"""Settings of a run, and the specification that all tasks of a round share.
+"""Settings of a run.
 
 Each call of ``setting`` declares one setting completely, with its option, its form field and its key in run files. The
 order of the fields is part of a run's digest.
-
-A ``Ref`` refers to an object in the object store or at an edge site. ``Document`` marks a reference to a JSON object,
-and gives its schema. ``BULK`` marks references to large data such as examples, which recordings omit by default.
 """
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal, NamedTuple, get_args
+from typing import Any, Literal, NamedTuple, get_args
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo, field_validator, model_validator
+from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
-from fedbus.agents.core.schemas.setting import Declaration, setting
-from fedbus.bus.schemas.payload import BULK, Document
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Ref, RoundNumber
+from fedbus.agents.core.schemas.setting import setting
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name
 
 DEFAULT_KIND = "image-classification"
 """Task type of a run whose settings name none."""
@@ -500,84 +496,3 @@ class RunConfig(Frozen):
     def clip_norm(self) -> float | None:
         """L2 norm to which larger updates are scaled down; None if the run has no such fixed limit."""
         return self.max_update_norm if self.over_norm == "clip" else None
-
-
-def _ref_of_file(file: object) -> object:
-    """Convert a manifest's entry for a file, which has a path in the folder, to the reference of its object."""
-    if not isinstance(file, dict):
-        return file
-    described = {key: file[key] for key in ("size", "sha256", "media_type") if key in file}
-    return {"name": f"sha256-{file.get('sha256')}", **described}
-
-
-class ManifestFiles(BaseModel):
-    """The files that a manifest of training artifacts lists. Null stands for a file that the model does not have."""
-
-    files: Annotated[dict[str, Annotated[Ref, BeforeValidator(_ref_of_file)] | None], BULK] = {}
-
-
-def _as_in_run(schema: type[BaseModel], name: str, description: str = "", *, required: bool = False) -> Any:
-    """Return a field of ``TaskSpec`` with the limits, the default and the help of a run's setting.
-
-    A common base class would change the order of the stored fields, and with it their digests.
-    """
-    declared = schema.model_fields[name]
-    (declaration,) = (mark for mark in declared.metadata if isinstance(mark, Declaration))
-    default = ... if required else declared.default
-    info = Field(default, description=description or declaration.help, exclude_if=declared.exclude_if)
-    info.metadata += declared.metadata
-    return info
-
-
-class TaskSpec(LocalMethods):
-    """Settings that all tasks of one round share, as an object that a client fetches once a round."""
-
-    run: Name = Field(description="name of the run")
-    round: RoundNumber = Field(description="number of the round, from 1")
-    artifacts: Annotated[Ref, Document(ManifestFiles)] = Field(
-        description="JSON object: the manifest of the training artifacts"
-    )
-    base_model: Ref = Field(description="raw little-endian float32: trainable parameters to start from")
-    kind: str = _as_in_run(RunConfig, "kind")
-    optimizer: Ref | None = Field(
-        default=None,
-        description="only in runs of older versions: ONNX graph with this round's learning rate",
-        exclude_if=lambda ref: ref is None,
-    )
-    learning_rate: float = Field(gt=0, description="learning rate of this round")
-    epochs: int = _as_in_run(TrainingSpec, "epochs", required=True)
-    augmentations: int = _as_in_run(
-        TrainingSpec, "augmentations", "augmented copies of each image, if there is no batch_size", required=True
-    )
-    select: Select = Field(
-        default="mismatched",
-        description="labelled examples to train on: mismatched (prediction differs from label) or all",
-        exclude_if=lambda select: select == "mismatched",
-    )
-    batch_size: int | None = _as_in_run(
-        TrainingSpec, "batch_size", "examples in a training step; null: one image with its augmented copies"
-    )
-    augmentation: AugmentationSpec = _as_in_run(TrainingSpec, "augmentation")
-    encoding: str = _as_in_run(TrainingSpec, "encoding", required=True)
-    time_limit_s: float | None = _as_in_run(TrainingSpec, "time_limit_s")
-    has_control: bool = Field(
-        default=False,
-        description="true: clients correct their steps with control variates, as in SCAFFOLD (Karimireddy et al. 2020, "
-        "arXiv 1910.06378)",
-        exclude_if=lambda has_control: not has_control,
-    )
-    control: Ref | None = Field(
-        default=None,
-        description="raw little-endian float32: the server's control variate; null with has_control: all zeros",
-        exclude_if=lambda ref: ref is None,
-    )
-
-    @property
-    def steps(self) -> Steps:
-        """Return how clients form training steps."""
-        return Steps(self.select, self.batch_size, self.augmentations)
-
-    @property
-    def keeps_user_state(self) -> bool:
-        """Whether an upload also has the user's state, see ``RunConfig.keeps_user_state``."""
-        return self.has_control or bool(self.personal) or self.ditto > 0

@@ -26,8 +26,8 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import (
     LabelledUsers,

@@ -27,8 +27,8 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.analysis.replay.outcome import Replay, first_start
 from fedbus.agents.tools.analysis.replay.rounds import LOST, AggregatorReplay, DispatcherReplay, DryRun, state_digest
 from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay

@@ -23,8 +23,8 @@ from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, r
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import STEP, ArtifactManifest

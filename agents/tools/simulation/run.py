@@ -35,8 +35,8 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
 from fedbus.agents.runtime.driver import Driver, without_waiting
 from fedbus.agents.runtime.run_control.run_setup import user_name

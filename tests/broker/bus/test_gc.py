@@ -26,8 +26,8 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
 )
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.broker.topology import OBJECT_STREAM

@@ -8,8 +8,9 @@ import pytest
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.schemas.events import ImagesLabelled, RoundPlanned, RunStarted, TaskAssigned
-from fedbus.agents.core.schemas.run_config import RunConfig, TaskSpec, TrainingSpec
+from fedbus.agents.core.schemas.run_config import RunConfig, TrainingSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, MalformedRecordingError, ObjectMissingError
 from fedbus.bus.recording.files import load_recording, record

@@ -13,7 +13,7 @@ from fedbus.agents.core.learning.augment import augment
 from fedbus.agents.core.learning.interfaces import Batch, Copies
 from fedbus.agents.core.learning.task_type import NO_INPUTS, DecodedDataset, TaskType
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.data.errors import UserDatasetError

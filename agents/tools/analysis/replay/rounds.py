@@ -34,7 +34,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.driver import Driver, without_waiting
 from fedbus.agents.tools.analysis.replay.outcome import Objects, Replay, find_object
 from fedbus.bus import interface

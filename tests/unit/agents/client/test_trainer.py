@@ -18,7 +18,7 @@ from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.encodings import NonFiniteUpdateError
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.engines import EngineUnavailableError, EngineUnknownError
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.bus.errors import FedbusError, ObjectMissingError

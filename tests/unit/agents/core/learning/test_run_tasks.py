@@ -19,7 +19,7 @@ from fedbus.agents.core.learning.local_method import UserVectors
 from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, run_task, run_tasks
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.engines.many_users import ManyUsersEngine

@@ -19,7 +19,8 @@ from fedbus.agents.core.learning.limits import NonFiniteUpdateError
 from fedbus.agents.core.learning.local_method import LocalMethod, StepCorrection, UserVectors
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.server_update import AggregatedModel
-from fedbus.agents.core.schemas.run_config import RunConfig, TaskSpec
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies import accumulators
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.median import median_of_sorted

@@ -25,8 +25,8 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.schemas.run_config import TaskSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.analysis.verify import check_sequence
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
