@@ -1,4 +1,4 @@
-"""The address of a gateway with the client's token, their settings, and explanations of failed connections."""
+"""Address of a gateway with the client's token, and explanations of failed connections."""
 
 from __future__ import annotations
 
@@ -6,10 +6,6 @@ import ssl
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pydantic import Field, SecretStr
-from pydantic_settings import BaseSettings, SettingsConfigDict
-
-from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
 
@@ -101,16 +97,3 @@ def certificate_problem(error: BaseException | None) -> str:
 def why_unreachable(error: Exception) -> str:
     """Return the reason of a failed connection, without a token that a URL in the text may contain."""
     return certificate_problem(error) or without_login(str(error)) or type(error).__name__
-
-
-class ClientSettings(BaseSettings):
-    """Settings of a native client. Each field comes from ``FEDBUS_GATEWAY_<FIELD>``, unless the caller sets it."""
-
-    model_config = SettingsConfigDict(env_prefix="FEDBUS_GATEWAY_", env_ignore_empty=True, frozen=True, extra="ignore")
-
-    url: str = Field(default=DEFAULT_GATEWAY_URL, description="URL of the gateway")
-    join_token: SecretStr = Field(default=SecretStr(""), description="token with which clients join the gateway")
-    admin_token: SecretStr = Field(
-        default=SecretStr(""), description="token with which an operator lists the connected clients"
-    )
-    ca: Path | None = Field(default=None, description="PEM file of the certificate authority of an https gateway")

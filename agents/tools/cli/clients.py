@@ -21,12 +21,12 @@ import websockets
 
 from fedbus.agents.client.address import (
     Address,
-    ClientSettings,
     GatewayUnreachableError,
     certificate_problem,
     why_unreachable,
 )
 from fedbus.agents.client.handshake import GatewayRefusedError, check_reachable
+from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.client_protocol.messages import ProtocolError
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.connection import (

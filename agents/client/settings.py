@@ -1,0 +1,23 @@
+"""Settings with which a native client finds its gateway, from the environment."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pydantic import Field, SecretStr
+from pydantic_settings import BaseSettings, SettingsConfigDict
+
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL
+
+
+class ClientSettings(BaseSettings):
+    """Settings of a native client. Each field comes from ``FEDBUS_GATEWAY_<FIELD>``, unless the caller sets it."""
+
+    model_config = SettingsConfigDict(env_prefix="FEDBUS_GATEWAY_", env_ignore_empty=True, frozen=True, extra="ignore")
+
+    url: str = Field(default=DEFAULT_GATEWAY_URL, description="URL of the gateway")
+    join_token: SecretStr = Field(default=SecretStr(""), description="token with which clients join the gateway")
+    admin_token: SecretStr = Field(
+        default=SecretStr(""), description="token with which an operator lists the connected clients"
+    )
+    ca: Path | None = Field(default=None, description="PEM file of the certificate authority of an https gateway")
