@@ -21,6 +21,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.setting_list import (
     Setting,
+    Settings,
     all_settings,
     flat,
     nested,
@@ -182,29 +183,21 @@ def read_form(texts: Mapping[str, str], like: Basis = None) -> FormResult:
         shown = fields(like)
         if unknown := sorted(texts.keys() - {field.name for field in shown}):
             return FormResult(None, {unknown[0]: "there is no such setting"})
-        choices: dict[str, Any] = {}
-        for field, text in _entered(shown, texts).items():
+        entered = _entered(shown, texts)
+        if isinstance(like, RunStarted):
+            # Only changes count, because some of the earlier run's settings have to change with them. Entered settings
+            # of a strategy always count, because they can be the same for another strategy.
+            always = texts.keys() & {"strategy_settings"}
+            entered = {field: text for field, text in entered.items() if text != field.value or field.name in always}
+            choices = nested(dict.fromkeys(_unused_tables(shown, texts)))
+        else:
+            entered, choices = {field: text for field, text in entered.items() if text}, {}
+        for field, text in entered.items():
             try:
-                # An earlier run has given the others, and some of them have to change with the changed ones.
-                if text != field.value if isinstance(like, RunStarted) else text:
-                    choices = tables_merged(choices, _choice(field, text))
+                choices = tables_merged(choices, _choice(field, text))
             except ValueError as error:
                 return FormResult(None, {field.name: str(error).replace(field.option, "this field")})
-        if isinstance(like, RunStarted):
-            choices = tables_merged(choices, nested(dict.fromkeys(_unused_tables(shown, texts))))
-            return FormResult(
-                run_of_choices({**choices, "objects": objects_of(like).model_dump()}, earlier=like.config)
-            )
-        sources = like or RunSources()
-        run = run_of_choices(
-            tables_merged(choices, {"sources": {"artifacts": sources.artifacts, "data": sources.users}})
-        )
-        assert isinstance(run.sources, RunSources)
-        config = run.config
-        partition(
-            _dataset(sources.users), config.users, config.images_per_user, run.sources.partition, seed=config.seed
-        )
-        return FormResult(run)
+        return FormResult(_run_of_form(choices, like or RunSources()))
     except PartitionError as error:
         return FormResult(None, {"users": error.message})
     except RunFileError as error:
@@ -212,6 +205,16 @@ def read_form(texts: Mapping[str, str], like: Basis = None) -> FormResult:
         return FormResult(None, dict(_by_field(cause)) if isinstance(cause, ValidationError) else {"": error.message})
     except FedbusError as error:
         return FormResult(None, {"": f"{error.message} ({error.hint})" if error.hint else error.message})
+
+
+def _run_of_form(choices: Settings, like: RunStarted | RunSources) -> RunFile:
+    """Return the run with these settings, after a check that its data can be partitioned."""
+    if isinstance(like, RunStarted):
+        return run_of_choices({**choices, "objects": objects_of(like).model_dump()}, earlier=like.config)
+    run = run_of_choices(tables_merged(choices, {"sources": {"artifacts": like.artifacts, "data": like.users}}))
+    config, scheme = run.config, choices["sources"]["partition"]
+    partition(_dataset(like.users), config.users, config.images_per_user, scheme, seed=config.seed)
+    return run
 
 
 def _choice(field: Field, text: str) -> dict[str, Any]:

@@ -154,6 +154,8 @@ def test_a_form_like_an_earlier_run_shows_and_clears_its_settings() -> None:
     config = read_form({**emptied, "strategy_settings": "beta1=0.5"}, started).run.config
     assert (config.training.personal, config.training.stragglers, config.attack) == ((), None, None)
     assert config.strategy_settings == {**run.config.strategy_settings, "tau": 0.001}
+    other = read_form({"strategy": "fedyogi", "strategy_settings": shown["strategy_settings"]}, started).run.config
+    assert other.strategy_settings == run.config.strategy_settings
 
 
 @pytest.mark.parametrize(
