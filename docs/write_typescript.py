@@ -42,7 +42,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_results import BINS, MOST_LISTED, UserSummary
-from fedbus.agents.gateway.data_messages import Problem
+from fedbus.agents.gateway.data_jobs import Problem
 from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
 from fedbus.agents.tools.experiments.state_file import SweepState
 from fedbus.artifacts.building.folder import WEIGHTS_FILE

@@ -13,7 +13,7 @@ import numpy as np
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame
 from fedbus.agents.tools.analysis.text_tables import as_html, as_latex, as_markdown
 from fedbus.agents.tools.experiments import comparison as comparisons

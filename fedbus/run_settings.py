@@ -9,8 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.runtime.run_control.data_defaults import artifacts_for, partition_for
-from fedbus.agents.runtime.run_control.data_models import DataModels, read_run_with_model
+from fedbus.agents.runtime.run_control.data_defaults import (
+    DataModels,
+    artifacts_for,
+    partition_for,
+    read_run_with_model,
+)
 from fedbus.agents.runtime.run_control.run_file import RunFile, config_names, run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.bus.errors import FedbusError

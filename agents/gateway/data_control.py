@@ -13,9 +13,8 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, Response
 
 from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError, Entry
-from fedbus.agents.gateway.data_jobs import DataJobs
-from fedbus.agents.gateway.data_messages import SUMMARY_FILE, UNLABELLED, Report
-from fedbus.agents.gateway.data_messages import Request as JobRequest
+from fedbus.agents.gateway.data_jobs import SUMMARY_FILE, UNLABELLED, DataJobs, Report
+from fedbus.agents.gateway.data_jobs import Request as JobRequest
 from fedbus.agents.gateway.request_body import Body, read_body, read_bytes
 from fedbus.agents.gateway.run_control import MayNotSteerError
 from fedbus.agents.gateway.settings import GatewaySettings

@@ -16,7 +16,7 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from fedbus.agents.gateway.data_messages import MODEL, PREPARED, SOURCE, SUMMARY_FILE
+from fedbus.agents.gateway.data_jobs import MODEL, PREPARED, SOURCE, SUMMARY_FILE
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.run_control.data_summary import DataSummary
 from fedbus.agents.runtime.run_control.settings_form import LabelledSources

@@ -1,4 +1,7 @@
-"""Prepare uploaded data in processes beside the gateway, one upload at a time."""
+"""Prepare uploaded data in processes beside the gateway, one upload at a time.
+
+A process gets a ``Request``, answers with ``Report`` lines, and writes its results into the folder of the upload.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +13,18 @@ import signal
 import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ConfigDict, ValidationError
 
-from fedbus.agents.gateway.data_messages import UNLABELLED, Problem, Report, Request
 from fedbus.bus.process.tasks import background
 
+SOURCE, SUMMARY_FILE, PREPARED, MODEL = "source", "summary.json", "prepared", "model"
+"""Names in the folder of an upload: its files, the summary of the prepared data, their datasets, and a link to the
+folder of their model."""
+UNLABELLED = "unlabelled"
+"""Name of an empty file in that folder while the held-out photos still need labels of the run's labeller."""
 log = logging.getLogger(__name__)
 LONGEST_S = 3_600.0
 """Seconds after which a preparation is stopped. One of a hundred thousand photos takes some minutes."""
@@ -27,6 +36,51 @@ _SECRETS = ("FEDBUS_", "NATS_", "OPENAI_", "OTEL_")
 """Prefixes of variables that ``PREPARE`` does not get. It reads files from outside, and needs no login."""
 _FOR_LABELS = ("FEDBUS_LABELLER_", "FEDBUS_LABELS_", "OPENAI_")
 """Prefixes of those that ``LABEL`` gets nevertheless: the settings of the labeller, and its key."""
+
+
+class Problem(BaseModel):
+    """Why a preparation or the model failed.
+
+    If the data can be read in several ways, ``option`` decides, and ``choices`` are its values as far as known. If
+    there is no model for them, ``command`` builds one in a terminal.
+    """
+
+    model_config = ConfigDict(frozen=True)
+
+    code: str
+    message: str
+    hint: str = ""
+    option: str = ""
+    choices: tuple[str, ...] = ()
+    command: str = ""
+
+
+class Report(BaseModel):
+    """A line from the process: progress, or the problem that ended the preparation or the model.
+
+    Attributes:
+        stage: what the process is doing now.
+        done: finished items of this stage, out of ``total`` if that is known.
+        is_prepared: whether the dataset and its summary are written. The model follows.
+    """
+
+    model_config = ConfigDict(frozen=True)
+
+    stage: str = ""
+    done: int = 0
+    total: int | None = None
+    is_prepared: bool = False
+    problem: Problem | None = None
+
+
+class Request(BaseModel):
+    """What the process gets on its standard input: the upload's folder, its name, and the options to read it."""
+
+    model_config = ConfigDict(frozen=True)
+
+    folder: Path
+    name: str
+    options: dict[str, Any]
 
 
 @dataclass(eq=False)

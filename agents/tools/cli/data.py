@@ -1,30 +1,187 @@
-"""``fedbus data``: prepare datasets, find duplicates, partition examples across users, and export to JSON files."""
+"""``fedbus data``: prepare datasets, find duplicates, partition examples across users, and import and export JSON."""
 
 from __future__ import annotations
 
+import inspect
 import json
+from collections.abc import Callable
+from dataclasses import MISSING, replace
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, get_args
 
 import typer
 
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.tools.cli import data_prepare, labels
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data, prepare_sources, write_parts
+from fedbus.agents.tools.cli import labels
 from fedbus.agents.tools.cli.command_groups import AliasCommand, AliasGroup
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.data_messages import SHOWN, print_line
+from fedbus.agents.tools.cli.data_messages import (
+    SHOWN,
+    print_line,
+    print_prepared,
+    progress_of_steps,
+    suggest_build,
+    suggest_training,
+)
 from fedbus.agents.tools.cli.progress_bar import progress_bar
+from fedbus.agents.tools.cli.settings import SampleSettings
+from fedbus.artifacts.model_input import model_input
 from fedbus.bus.process.files import check_output, write_atomically
-from fedbus.data.dataset import load_dataset
+from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
+from fedbus.data.fashion_mnist import DEFAULT_SOURCE
 from fedbus.data.images import json_files
 from fedbus.data.partition import SCHEMES, class_counts, partition
 from fedbus.data.plots import counts_table, draw_counts
+from fedbus.data.preparing.options import Option, Preparation, options_of
+from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
 
+PICTURES = "pictures"
 app = typer.Typer(cls=AliasGroup, help="Prepare, inspect and convert datasets.", no_args_is_help=True)
-app.command(cls=AliasCommand)(data_prepare.prepare)
-app.command()(data_prepare.sample)
-app.command("import-json", cls=AliasCommand)(data_prepare.import_json)
 app.add_typer(labels.app, name="labels")
+
+
+def _with_options(*names: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Return a decorator that gives a command, after its argument, the options with these fields of `Preparation`."""
+
+    def decorate(command: Callable[..., None]) -> Callable[..., None]:
+        argument, *_ = inspect.signature(command, eval_str=True).parameters.values()
+        parameters = [argument, *(_parameter(options_of(Preparation)[name]) for name in names)]
+        # Typer reads the signature and the annotations.
+        command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
+        vars(command)["__signature__"] = inspect.Signature(parameters)
+        return command
+
+    return decorate
+
+
+def _parameter(option: Option) -> inspect.Parameter:
+    """Return the parameter from which Typer makes an option."""
+    value_type, default = option.value_type, inspect.Parameter.empty if option.default is MISSING else option.default
+    flag = f"{option.flag}/--no-{option.flag[2:]}" if value_type == bool | None else option.flag
+    if option.is_repeated:
+        value_type, default = list[str] | None, None
+    elif len(get_args(value_type)) > 2:
+        # Typer cannot choose between types, such as a fraction and a path. It passes the text on.
+        value_type = str | None
+    declared = typer.Option(
+        *filter(None, (flag, option.alias)),
+        help=option.description("Repeat it for several." if option.is_repeated else ""),
+        metavar=option.metavar,
+        min=option.least,
+        max=option.most,
+        rich_help_panel=option.group,
+    )
+    annotation = Annotated[value_type, declared]  # type: ignore[valid-type]
+    return inspect.Parameter(option.field_name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
+
+
+@app.command(cls=AliasCommand)
+@_with_options(*options_of(Preparation))
+def prepare(
+    source: Annotated[
+        Path,
+        typer.Argument(
+            help="Table (CSV, Excel, OpenDocument, JSON, Parquet), arrays (NPZ, MATLAB, HDF5, PyTorch, "
+            "pickle), text file, folder of these or of images, folder with the files of MNIST or CIFAR, ZIP or tar "
+            "file of these, or folder written by save_to_disk of the library datasets."
+        ),
+    ],
+    held_out: str | None,
+    **options: Any,
+) -> None:
+    """Convert images, tables or text into a dataset. The input format is detected.
+
+    Images are rotated upright, get a white background where they are transparent, and are scaled to the model's size
+    and channels. Unreadable files are listed and skipped. Each row of a table becomes a vector. A text becomes windows
+    of tokens, each labelled with the next token.
+    """
+    given = {name: value for name, value in options.items() if value is not None}
+    request = Preparation(source, held_out=_fraction_or_source(held_out), **given)
+    is_format_open = request.model is None and request.like is None
+    if request.for_new_model and not is_format_open:
+        raise typer.BadParameter(
+            "--for-new-model lets fedbus choose the format of images, but "
+            f"{'--artifacts' if request.model is not None else '--like'} sets it; leave out one of them"
+        )
+    with progress_of_steps() as show:
+        prepared = prepare_data(request, progress=show)
+    print_prepared(prepared)
+    manifest = prepared.manifests[0]
+    if request.for_new_model and manifest.image is None:
+        print_line("--for-new-model applies only to images, so it had no effect")
+        request = replace(request, for_new_model=False)
+    if is_format_open:
+        suggest_training(request, prepared)
+    if manifest.image is not None and is_format_open:
+        if manifest.classes == model_input(DEFAULT_ARTIFACTS).classes:
+            ignored = ", so its images have the format of this model in spite of --for-new-model"
+            print_line(
+                f"the default model can train on this dataset{ignored if request.for_new_model else ''}; to prepare it "
+                f"for another model, {'pass' if request.for_new_model else 'add'} --artifacts DIR"
+            )
+        elif len(manifest.classes) > 1:
+            suggest_build(request, prepared.folders[0])
+    if len(manifest.classes) < 2:
+        print_line(f"training needs at least two classes; this dataset has {len(manifest.classes)}")
+
+
+@app.command()
+def sample(
+    which: Annotated[
+        str,
+        typer.Argument(
+            metavar="|".join((*SAMPLES, PICTURES)),
+            help="Sample to write: Fashion-MNIST as vectors, a text, or image files.",
+        ),
+    ],
+    out: Annotated[Path, typer.Option("--out", "-o", help=f"Folder for the two datasets {USERS} and {HELD_OUT}.")],
+) -> None:
+    """Write a sample dataset. No network is needed.
+
+    The vectors are the images of Fashion-MNIST, with 784 numbers each. The text is the documentation of Python's
+    modules, and each module is a user. The pictures are image files in one folder per class, which fedbus data prepare
+    converts into a dataset.
+    """
+    if which == PICTURES:
+        for folder in write_images(out):
+            console.print(f"{folder}: {sum(1 for _ in folder.rglob('*.png'))} images", soft_wrap=True)
+        return
+    if which not in SAMPLES:
+        raise typer.BadParameter(f"there is no sample {which!r}; choose one of {', '.join((*SAMPLES, PICTURES))}")
+    data = fashion_vectors(SampleSettings().fashion_mnist or DEFAULT_SOURCE) if which == VECTORS else SAMPLES[which]()
+    parts = [data.users, data.held_out]
+    print_prepared(write_parts(parts, out, name=data.name, licence=data.licence, notice=data.notice))
+
+
+@app.command("import-json", cls=AliasCommand)
+@_with_options("out", "model", "licence")
+def import_json(
+    folder: Annotated[Path, typer.Argument(help="Folder with train_base64images.json and, for labels, train.json.")],
+    **options: Any,
+) -> None:
+    """Import images from train_base64images.json and labels from train.json."""
+    labels = folder / json_files.LABELS_NAME
+    sources = json_files.import_sources(labels if labels.exists() else None, folder / json_files.IMAGES_NAME)
+    with progress_of_steps() as show:
+        prepared = prepare_sources(sources, Preparation(folder, **options), show)
+    print_prepared(prepared)
+
+
+def _fraction_or_source(text: str | None) -> float | Path | None:
+    """Parse the value of --held-out: either a fraction or the path of a source."""
+    if text is None:
+        return None
+    try:
+        fraction = float(text)
+    except ValueError:
+        fraction = 0
+    if 0 < fraction < 1:
+        return fraction
+    if Path(text).exists():
+        return Path(text)
+    raise typer.BadParameter(f"--held-out is a fraction between 0 and 1, or an existing source, not {text}")
 
 
 @app.command()

@@ -10,9 +10,8 @@ import asyncio
 from collections.abc import Callable
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.gateway.data_messages import PREPARED, SUMMARY_FILE, UNLABELLED, Report, Request
-from fedbus.agents.gateway.data_worker import problem_of, serve
-from fedbus.agents.gateway.photo_choices import LABELLER_OPTION, asking_again
+from fedbus.agents.gateway.data_jobs import PREPARED, SUMMARY_FILE, UNLABELLED, Report, Request
+from fedbus.agents.gateway.data_worker import LABELLER_OPTION, asking_again, problem_of, serve
 from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_summary import DataSummary

@@ -21,10 +21,10 @@ from fedbus.agents.runtime.run_control.data_defaults import (
     PARTITION_PATHS,
     artifacts_for,
     partition_for,
+    read_run_with_model,
     users_in,
     without_held_out,
 )
-from fedbus.agents.runtime.run_control.data_models import read_run_with_model
 from fedbus.agents.runtime.run_control.from_run import Successor, successor_of
 from fedbus.agents.runtime.run_control.run_file import RunFile, run_of_choices
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice

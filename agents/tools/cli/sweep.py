@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show

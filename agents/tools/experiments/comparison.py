@@ -12,7 +12,7 @@ from typing import NamedTuple
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
 from fedbus.agents.core.views.metric import Metric
-from fedbus.agents.runtime.run_control.data_models import DataModels, manifest_in
+from fedbus.agents.runtime.run_control.data_defaults import DataModels, manifest_in
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.paired import (
     PairedDifference,

@@ -26,7 +26,7 @@ from typing import Any
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.data_models import with_setting_names
+from fedbus.agents.runtime.run_control.data_defaults import with_setting_names
 from fedbus.agents.tools.analysis.report.text import duration
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun

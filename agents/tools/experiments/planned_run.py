@@ -25,7 +25,7 @@ from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.data_models import check_model
+from fedbus.agents.runtime.run_control.data_defaults import check_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError, run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.simulation.devices_by_name import with_files

@@ -10,7 +10,7 @@ from pathlib import Path
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import Settings, flat, nested
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.changes import changes_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from fedbus.agents.core.schemas.setting_list import Settings, flat, nested, tables_merged
-from fedbus.agents.runtime.run_control.data_models import DataModels
+from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
 from fedbus.bus.errors import FedbusError

@@ -14,7 +14,7 @@ import typer.main
 from typer.testing import CliRunner
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
-from fedbus.agents.runtime.run_control.data_models import read_run_with_model
+from fedbus.agents.runtime.run_control.data_defaults import read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.settings import settings_classes, variables
 from fedbus.agents.tools.cli.main import app

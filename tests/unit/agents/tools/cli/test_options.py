@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.run_config import AsynchronousSpec, Steps
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_models import read_run_with_model
+from fedbus.agents.runtime.run_control.data_defaults import read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import as_toml
 from fedbus.agents.runtime.run_control.settings_form import read_form
 from fedbus.agents.runtime.settings import variable

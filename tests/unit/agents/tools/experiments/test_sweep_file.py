@@ -16,7 +16,7 @@ import fedbus
 from fedbus.agents.core.strategies import adaptive
 from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_models import DataModels, read_run_with_model
+from fedbus.agents.runtime.run_control.data_defaults import DataModels, read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments import planned_run
 from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, Sweep, read_sweep_file, sweep_of

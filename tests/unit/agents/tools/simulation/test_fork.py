@@ -11,7 +11,7 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.data_models import read_run_with_model
+from fedbus.agents.runtime.run_control.data_defaults import read_run_with_model
 from fedbus.agents.runtime.run_control.from_run import fork_of, stored_sources, successor_of
 from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, merge_settings, run_of
 from fedbus.agents.runtime.run_control.run_setup import start_run
