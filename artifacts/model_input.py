@@ -22,7 +22,6 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.file_access import read_text
 from fedbus.data.image_format import ImageFormat, Resizing, as_size
 from fedbus.data.images.processors import EXAMPLE, FILE_NAME, TIMM, ImageSteps, steps_of
-from fedbus.data.tables.schema import QuantityLabel
 
 RESIZING = "resizing"
 """Key in the manifest's `base` of how the images of the model are resized."""
@@ -180,9 +179,9 @@ def _read_object(path: Path) -> Mapping[str, Any]:
 
 def quantity_of(dataset: DatasetManifest) -> QuantitySpec | None:
     """Return mean and standard deviation of the labels, or None if the labels of a dataset are not quantities."""
-    if dataset.table is None or not isinstance(dataset.table.label, QuantityLabel):
+    if dataset.quantity is None:
         return None
     labels = [float(entry.label) for entry in dataset.images if entry.label is not None]
     # Without labels, the levels show the range of the quantity.
-    values = np.array(labels or dataset.table.label.levels, np.float64)
+    values = np.array(labels or dataset.quantity.levels, np.float64)
     return QuantitySpec(mean=float(values.mean()), deviation=float(values.std()) or 1.0)

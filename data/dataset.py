@@ -3,7 +3,7 @@
 Examples are images (uint8), vectors (float32) or windows of tokens (int32). The files are named
 `images-00000.safetensors` and so on, or `vectors-…` or `tokens-…`. Each has one tensor of at most 64 MiB, which is
 named `images`, `vectors` or `tokens`. `manifest.json` lists all examples in the order of the files. The list is named
-`images` for all kinds of examples.
+`images` for all forms of examples.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class ExampleFormat(NamedTuple):
 
 
 class ImageEntry(Frozen):
-    """One example of any kind: its unique id, the file or row that it came from, and its class if known.
+    """One example of any form: its unique id, the file or row that it came from, and its class if known.
 
     `user` is its owner, such as the author of a text, if known. The partition `by-user` keeps an owner's examples
     together.

@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PartitionError
+from fedbus.data.partition_sizes import SIZES, check_enough, check_mean, sizes_of
 from fedbus.data.wording import some_of
 
 Partition = list[list[int]]
@@ -29,11 +30,10 @@ SCHEMES = "iid, dirichlet:ALPHA, by-user or another scheme (see docs/data.md)"
 MAX_MOVED = 0.1
 """Maximum share of the examples that ``dirichlet_split`` may move to keep users within `MAX_IMAGES_PER_USER`."""
 _LABEL_ALL = "use in-order or iid, or label the examples first"
-_SIZES = "linear, square, exponential or power-law:EXPONENT"
 _ALL_SCHEMES = (
     "in-order, iid, dirichlet:ALPHA, hsu:ALPHA, pathological:CLASSES, shards:COUNT, dirichlet-split:ALPHA, "
     "niid-dirichlet:ALPHA, label-quantity:CLASSES, by-user, by-user:OWNERS or by-folder; the first six can have "
-    f"unequal sizes, such as iid+power-law:1.5: {_SIZES}"
+    f"unequal sizes, such as iid+power-law:1.5: {SIZES}"
 )
 _BY_CLASS = (
     *("dirichlet", "hsu", "pathological", "shards"),
@@ -72,7 +72,7 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
         if plus and name in _OWN_SIZES:
             raise PartitionError(f"{mix} determines the sizes itself, so +{unequal} is not allowed")
         if plus and not unequal:
-            raise PartitionError(f"{scheme!r} has no sizes after the plus", hint=f"use {_SIZES}")
+            raise PartitionError(f"{scheme!r} has no sizes after the plus", hint=f"use {SIZES}")
         check_enough(count, users, per_user, own_sizes=name.startswith("by-"))
         sizes = sizes_of(users, per_user, unequal)
         match name, argument:
@@ -151,7 +151,7 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
     more similar than the method intends.
     """
     _check_alpha(alpha)
-    _check_mean(per_user)
+    check_mean(per_user)
     generator = np.random.default_rng(seed)
     members = _members(labels, users * per_user, generator)
     ends = [np.cumsum(generator.dirichlet(np.full(users, max(alpha, 1e-6)))) * len(own) for own in members]
@@ -254,7 +254,7 @@ def niid_dirichlet(labels: NDArray[np.int64], users: int, per_user: int, *, alph
     Raises PartitionError if `_MAX_DRAWS` draws leave a user with fewer.
     """
     _check_alpha(alpha)
-    _check_mean(per_user)
+    check_mean(per_user)
     if per_user < NIID_MINIMUM:
         raise PartitionError(
             f"niid-dirichlet gives each user at least {NIID_MINIMUM} examples, so the average cannot be {per_user}",
@@ -285,7 +285,7 @@ def label_quantity(labels: NDArray[np.int64], users: int, per_user: int, *, clas
 
     Raises PartitionError if a user would have no examples or too many.
     """
-    _check_mean(per_user)
+    check_mean(per_user)
     generator = np.random.default_rng(seed)
     members = _members(labels, users * per_user, generator)
     if not 1 <= classes <= len(members):
@@ -388,28 +388,6 @@ def _equal_parts(size: int, count: int) -> list[int]:
     return [size // count + (index < size % count) for index in range(count)]
 
 
-def check_enough(count: int, users: int, per_user: int, *, own_sizes: bool = False) -> None:
-    """Raise PartitionError if `count` examples are too few for all users.
-
-    With `own_sizes`, the dataset determines how many examples each user gets. Then `users` and `per_user` only have to
-    be positive.
-    """
-    if users < 1 or per_user < 1:
-        raise PartitionError(f"a partition needs at least one user with one example, not {users} with {per_user}")
-    if not own_sizes and users * per_user > count:
-        raise PartitionError(
-            f"{users} users with {per_user} examples each need {users * per_user}, the dataset has {count}",
-            hint=_what_fits(count, users, per_user),
-        )
-
-
-def _what_fits(count: int, users: int, per_user: int) -> str:
-    """Return a hint with the largest value of ``--examples`` or ``--users`` for which `count` examples are enough."""
-    largest = {"--examples": count // users, "--users": count // per_user}
-    fitting = [f"{option} {value}" for option, value in largest.items() if value]
-    return f"{' or '.join(fitting)} fits" if fitting else "use fewer users and fewer examples per user"
-
-
 def _check_alpha(alpha: float) -> None:
     """Raise PartitionError if the concentration of a Dirichlet distribution is out of range."""
     if not 0 < alpha < float("inf"):
@@ -454,70 +432,3 @@ def _check_largest(count: int) -> None:
             f"a user would have {count} examples, and the maximum is {MAX_IMAGES_PER_USER}",
             hint="use fewer examples per user, or more users",
         )
-
-
-def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
-    """Return the number of examples of each user, which is `mean` on average.
-
-    `sizes` is the distribution:
-
-    - empty: each user has `mean` examples.
-    - "linear", "square" or "exponential": sizes grow with the user's index, as in Flower Datasets' partitioners.
-    - "power-law:A": sizes fall as 1 / index^A, so that few users have most examples (as in Li et al. 2020, arXiv
-      1812.06127).
-
-    All numbers are from 1 to `MAX_IMAGES_PER_USER`.
-
-    Raises PartitionError if the distribution is unknown, or if its exponent or the average is out of range. Raises
-    ValueError if the exponent is not a number.
-    """
-    _check_mean(mean)
-    if not sizes:
-        return [mean] * users
-    number = np.arange(1, users + 1, dtype=np.float64)
-    name, _, argument = sizes.partition(":")
-    match name, argument:
-        case "linear", "":
-            weights = number
-        case "square", "":
-            weights = number**2
-        case "exponential", "":
-            weights = np.exp(number - users)
-        case "power-law", _:
-            exponent = float(argument)
-            if not 0 < exponent <= 10:
-                raise PartitionError(f"the exponent of power-law must be above 0 and at most 10, not {argument}")
-            weights = number**-exponent
-        case _:
-            raise PartitionError(f"unknown sizes {sizes!r}", hint=f"use {_SIZES}")
-    return [int(size) for size in _within_bounds(weights, users * mean)]
-
-
-def _check_mean(mean: int) -> None:
-    """Raise PartitionError if the average number of examples per user is out of range."""
-    if not 1 <= mean <= MAX_IMAGES_PER_USER:
-        raise PartitionError(f"a user can have 1 to {MAX_IMAGES_PER_USER} examples, not {mean}")
-
-
-def _within_bounds(weights: NDArray[np.float64], total: int) -> NDArray[np.int64]:
-    """Return whole numbers from 1 to `MAX_IMAGES_PER_USER` with the sum `total`, nearly in proportion to `weights` [n].
-
-    Numbers at a bound are clipped, and the others are scaled to keep the sum. `total` must be between n and
-    n * `MAX_IMAGES_PER_USER`.
-    """
-    # With a positive weight, even the smallest number can grow when all others are at their bound.
-    weights = np.maximum(weights / weights.max(), 1e-12)
-    low, high = 0.0, MAX_IMAGES_PER_USER / float(weights.min())
-    # Find the scale factor by bisection. The sum grows with it.
-    while low < (factor := (low + high) / 2) < high:
-        if np.clip(weights * factor, 1, MAX_IMAGES_PER_USER).sum() < total:
-            low = factor
-        else:
-            high = factor
-    exact = np.clip(weights * low, 1, MAX_IMAGES_PER_USER)
-    sizes = np.floor(exact).astype(np.int64)
-    # Distribute what rounding down has lost, beginning with the numbers that lost most.
-    by_loss = np.argsort(sizes - exact, kind="stable")
-    while missing := total - int(sizes.sum()):
-        sizes[by_loss[sizes[by_loss] < MAX_IMAGES_PER_USER][:missing]] += 1
-    return sizes

@@ -28,11 +28,11 @@ FORMS: dict[str, tuple[np.dtype[Any], int, str]] = {
     "vectors": (np.dtype(np.float32), 2, "[n, values]"),
     "tokens": (np.dtype(np.int32), 2, "[n, tokens]"),
 }
-"""Kinds of examples by the name of their tensor: its type, number of axes, and shape as error messages show it."""
+"""Forms of examples by the name of their tensor: its type, number of axes, and shape as error messages show it."""
 
 
 def form_name(examples: NDArray[Any]) -> str:
-    """Return the kind of the examples by type and number of axes: `images`, `vectors` or `tokens`.
+    """Return the form of the examples by type and number of axes: `images`, `vectors` or `tokens`.
 
     Unknown arrays count as `images`. Later checks reject them with a message about images.
     """
@@ -57,9 +57,9 @@ def encode_examples(examples: NDArray[Any], labels: NDArray[np.int64] | None = N
 
 
 def decode_examples(content: bytes, name: str = "images") -> tuple[NDArray[Any], NDArray[np.int64] | None]:
-    """Return the examples of the kind `name` (`images`, `vectors` or `tokens`) and the labels int64 [n], if any.
+    """Return the examples of the form `name` (`images`, `vectors` or `tokens`) and the labels int64 [n], if any.
 
-    Raises UserDatasetError if the bytes are malformed, have another kind of examples, or exceed the limits.
+    Raises UserDatasetError if the bytes are malformed, have examples of another form, or exceed the limits.
     """
     if len(content) > MAX_BYTES:
         raise UserDatasetError(f"a user dataset can have at most {MAX_BYTES} bytes, not {len(content)}")

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 from pydantic import Field
@@ -20,6 +19,7 @@ from fedbus.agents.gateway.run_control import MayNotSteerError
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.artifacts.manifest import SUGGESTED, load_manifest
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
 
 MAX_PARTS = 4 << 20
 """Maximum bytes of a request with parts of files. The dashboard sends a quarter of that, because nginx refuses larger
@@ -51,11 +51,9 @@ class DataControl:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         """For each upload, because the methods of ``DataFolder`` may not overlap."""
 
-    @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    def running(self) -> AbstractAsyncContextManager[object]:
         """Prepare data until the block ends."""
-        async with self._jobs.running():
-            yield
+        return background(self._jobs.run())
 
     async def listing(self, _: Request) -> Response:
         """Return the stored data, the limits, and why no files can be stored, if that is so."""

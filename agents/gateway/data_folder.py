@@ -23,6 +23,7 @@ from fedbus.agents.runtime.run_control.settings_form import LabelledSources
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import Frozen
 from fedbus.data.dataset import USERS
 from fedbus.data.wording import size_text
 
@@ -79,10 +80,8 @@ class Entry(BaseModel):
     options: dict[str, Any] = {}
 
 
-class FilePart(BaseModel):
+class FilePart(Frozen):
     """A part of an uploaded file: its path below the dropped folder, its first byte, and its number of bytes."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     path: str
     offset: int = Field(ge=0)
@@ -296,16 +295,10 @@ def safe_path(path: str) -> PurePosixPath:
         UploadError: the path would leave the folder, or no file can have it.
     """
     parts = path.split("/")
-    if (
-        any(part in ("", ".", "..") or "\0" in part or len(_encoded(part)) > MAX_PART for part in parts)
-        or len(parts) > DEEPEST
-    ):
+    is_long = len(parts) > DEEPEST or any(len(part.encode("utf-8", "surrogatepass")) > MAX_PART for part in parts)
+    if is_long or "\0" in path or any(part in ("", ".", "..") for part in parts):
         raise UploadError(f"a file cannot be stored under the name {_short(path)}", hint="rename it")
     return PurePosixPath(path)
-
-
-def _encoded(text: str) -> bytes:
-    return text.encode("utf-8", "surrogatepass")
 
 
 def _scan(folder: Path) -> _Received:

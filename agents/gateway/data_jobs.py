@@ -11,14 +11,13 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, ValidationError
+from pydantic import ValidationError
 
-from fedbus.bus.process.tasks import background
+from fedbus.bus.schemas.values import Frozen
 
 SOURCE, SUMMARY_FILE, PREPARED, MODEL = "source", "summary.json", "prepared", "model"
 """Names in the folder of an upload: its files, the summary of the prepared data, their datasets, and a link to the
@@ -38,14 +37,12 @@ _FOR_LABELS = ("FEDBUS_LABELLER_", "FEDBUS_LABELS_", "OPENAI_")
 """Prefixes of those that ``LABEL`` gets nevertheless: the settings of the labeller, and its key."""
 
 
-class Problem(BaseModel):
+class Problem(Frozen):
     """Why a preparation or the model failed.
 
     If the data can be read in several ways, ``option`` decides, and ``choices`` are its values as far as known. If
     there is no model for them, ``command`` builds one in a terminal.
     """
-
-    model_config = ConfigDict(frozen=True)
 
     code: str
     message: str
@@ -55,7 +52,7 @@ class Problem(BaseModel):
     command: str = ""
 
 
-class Report(BaseModel):
+class Report(Frozen):
     """A line from the process: progress, or the problem that ended the preparation or the model.
 
     Attributes:
@@ -64,8 +61,6 @@ class Report(BaseModel):
         is_prepared: whether the dataset and its summary are written. The model follows.
     """
 
-    model_config = ConfigDict(frozen=True)
-
     stage: str = ""
     done: int = 0
     total: int | None = None
@@ -73,10 +68,8 @@ class Report(BaseModel):
     problem: Problem | None = None
 
 
-class Request(BaseModel):
+class Request(Frozen):
     """What the process gets on its standard input: the upload's folder, its name, and the options to read it."""
-
-    model_config = ConfigDict(frozen=True)
 
     folder: Path
     name: str
@@ -102,18 +95,12 @@ class Job:
 
 
 class DataJobs:
-    """The preparations of a gateway. They run one after the other within the block of ``running``."""
+    """The preparations of a gateway. They run one after the other while ``run`` is awaited."""
 
     def __init__(self) -> None:
         self._jobs: dict[str, Job] = {}
         """The latest job of each upload, in the order in which they run."""
         self._added = asyncio.Event()
-
-    @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
-        """Run jobs until the block ends, which stops the current one."""
-        async with background(self._run()):
-            yield
 
     async def add(self, id: str, request: Request) -> None:
         """Add a job. It replaces an earlier one for the same upload, which is stopped."""
@@ -141,7 +128,8 @@ class DataJobs:
         open_jobs = [other for other in self._jobs.values() if not other.is_over]
         return open_jobs.index(job) if job in open_jobs else 0
 
-    async def _run(self) -> None:
+    async def run(self) -> None:
+        """Run jobs until this is cancelled, which stops the current one."""
         while True:
             job = next((job for job in self._jobs.values() if not job.is_over), None)
             if job is None:

@@ -91,7 +91,7 @@ def prepare(request: Request, report: Callable[[Report], None]) -> None:
         FedbusError: the data or the options are unusable.
     """
     chosen = {name: str(request.options.get(name, "")) for name in (MODEL_OPTION, LABELLER_OPTION)}
-    options = read_options({name: value for name, value in request.options.items() if name not in chosen})
+    options = _read_options({name: value for name, value in request.options.items() if name not in chosen})
     out = request.folder / PREPARED
     for name in (SUMMARY_FILE, MODEL, UNLABELLED):
         (request.folder / name).unlink(missing_ok=True)
@@ -105,7 +105,7 @@ def prepare(request: Request, report: Callable[[Report], None]) -> None:
 
     source, left_out = _source(request.folder, progress)
     report(Report(stage="reading the files"))
-    photos, pretrained = choose_for_photos(source, options, chosen, stage=lambda text: report(Report(stage=text)))
+    photos, pretrained = _choose_for_photos(source, options, chosen, stage=lambda text: report(Report(stage=text)))
     preparation = Preparation(
         source,
         out,
@@ -158,7 +158,7 @@ def _choose_model(dataset: Path, request: Request, report: Callable[[Report], No
         (request.folder / MODEL).symlink_to(artifacts)
 
 
-def read_options(options: Mapping[str, Any]) -> SourceOptions:
+def _read_options(options: Mapping[str, Any]) -> SourceOptions:
     """Convert options from the dashboard, which have the names of the fields of ``SourceOptions``.
 
     Raises:
@@ -204,7 +204,7 @@ def _source(folder: Path, progress: Progress) -> tuple[Path, tuple[str, ...]]:
     return content_of(folder / SOURCE), result.left_out
 
 
-def choose_for_photos(
+def _choose_for_photos(
     source: Path, options: SourceOptions, chosen: Mapping[str, str], *, stage: Callable[[str], None]
 ) -> tuple[PhotoChoices | None, Path | None]:
     """Return the model and the labeller for photos, and the artifacts of the model if it is a pretrained one.

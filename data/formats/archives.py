@@ -54,24 +54,10 @@ def is_archive(path: Path) -> bool:
     return path.name.lower().endswith((".zip", *_TAR)) and path.is_file()
 
 
-def unpack(
-    archive: Path,
-    folder: Path,
-    *,
-    max_files: int = MAX_FILES,
-    max_bytes: int = MAX_BYTES,
-    progress: Progress = lambda step, done, total: None,
-) -> Unpacked:
+def unpack(archive: Path, folder: Path, *, progress: Progress = lambda step, done, total: None) -> Unpacked:
     """Unpack a ZIP or tar file into an empty folder, which is created if necessary.
 
-    If this fails, the folder may contain some of the files.
-
-    Args:
-        archive: the ZIP or tar file.
-        folder: the folder to write to.
-        max_files: maximum number of files.
-        max_bytes: maximum size of all files together.
-        progress: called with the unpacked percentage of all bytes.
+    If this fails, the folder may contain some of the files. `progress` receives the unpacked percentage of all bytes.
 
     Raises ArchiveError if the archive is damaged, encrypted or exceeds a limit, or if a file would be outside `folder`.
     """
@@ -79,7 +65,7 @@ def unpack(
     read = _tar_entries if name.lower().endswith(_TAR) else _zip_entries
     left_out, has_files = [], False
     try:
-        with closing(read(archive, name, max_files, max_bytes)) as entries:
+        with closing(read(archive, name)) as entries:
             for entry, packed, share, step in entries:
                 if packed is None:
                     left_out.append(entry)
@@ -127,7 +113,7 @@ def _visible(folder: Path) -> list[Path]:
     return [path for path in folder.iterdir() if not path.name.startswith(".") and path.name != "__MACOSX"]
 
 
-def _zip_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Generator[_Entry]:
+def _zip_entries(archive: Path, name: str) -> Generator[_Entry]:
     """Yield the entries of a ZIP file, after checking all of them. `zipfile` unpacks no more than they declare."""
     with zipfile.ZipFile(archive) as opened:
         entries = [entry for entry in opened.infolist() if not _is_folder(entry)]
@@ -137,7 +123,7 @@ def _zip_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Ge
                 raise ArchiveError(f"{name} is protected by a password", hint=_YOURSELF)
             _path_of(_name_of(entry), name)
         total, done = sum(entry.file_size for entry in files), 0
-        _check_size(name, len(files), total, sum(entry.compress_size for entry in files), max_files, max_bytes)
+        _check_size(name, len(files), total, sum(entry.compress_size for entry in files))
         yield from ((_name_of(entry), None, 0, 0) for entry in entries if not _is_file(entry))
         for entry in files:
             with opened.open(entry) as packed:
@@ -145,13 +131,13 @@ def _zip_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Ge
             done += entry.file_size
 
 
-def _tar_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Generator[_Entry]:
+def _tar_entries(archive: Path, name: str) -> Generator[_Entry]:
     """Yield the entries of a tar file. It has no directory, so the limits are checked before each entry."""
     size, total = archive.stat().st_size, 0
     with archive.open("rb") as stream, tarfile.open(fileobj=stream) as opened:
         for count, entry in enumerate(opened, 1):
             total += max(0, entry.size)
-            _check_size(name, count, total, size, max_files, max_bytes, "at least ")
+            _check_size(name, count, total, size, "at least ")
             if entry.islnk():
                 raise ArchiveError(f"{name} has hard links, such as {quoted(printable(entry.name))}", hint=_YOURSELF)
             if not entry.isdir():
@@ -161,13 +147,13 @@ def _tar_entries(archive: Path, name: str, max_files: int, max_bytes: int) -> Ge
             raise tarfile.ReadError("an entry cannot be read")
 
 
-def _check_size(name: str, count: int, total: int, packed: int, max_files: int, max_bytes: int, some: str = "") -> None:
+def _check_size(name: str, count: int, total: int, packed: int, some: str = "") -> None:
     """Raise ArchiveError if `count` files with `total` bytes exceed a limit. `some` precedes these numbers."""
-    if count > max_files:
-        raise ArchiveError(f"{name} has {some}{count:,} files; at most {max_files:,} are allowed")
-    if total > max_bytes:
+    if count > MAX_FILES:
+        raise ArchiveError(f"{name} has {some}{count:,} files; at most {MAX_FILES:,} are allowed")
+    if total > MAX_BYTES:
         raise ArchiveError(
-            f"{name} has {some}{size_text(total)} when unpacked; at most {size_text(max_bytes)} are allowed"
+            f"{name} has {some}{size_text(total)} when unpacked; at most {size_text(MAX_BYTES)} are allowed"
         )
     if total > HARMLESS_BYTES and total > MAX_RATIO * packed:
         raise ArchiveError(

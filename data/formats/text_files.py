@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice, pairwise
 from pathlib import Path
 
@@ -123,21 +123,28 @@ def read_texts(
                 f"found {count_of(len(speeches), 'chat')} of {len(persons)} persons, who are the users; dates and "
                 "placeholders of media are left out; to keep the text as it is, add --user-pattern ''"
             )
-    texts: defaultdict[str, list[str]] = defaultdict(list)
-    has_speaker = False
+    texts, users = [], []
     for file, text in contents.items():
         file_name = printable(file.relative_to(source).as_posix() if source.is_dir() else file.name)
         for name, speech in speeches.get(file, [("", text)]):
-            texts[name or file_name].append(speech)
-            has_speaker = has_speaker or bool(name)
-    if speaker and not has_speaker:
+            texts.append(speech)
+            users.append(name or file_name)
+    if speaker and not any(name for found in speeches.values() for name, _ in found):
         first_line = next((line for text in contents.values() for line in text.splitlines() if line.strip()), "")
         raise TextError(
             f"--user-pattern {speaker!r} matches at the beginning of no line with text on or below it; "
             f"the first line is {first_line[:_SHOWN]!r}",
             hint="for example, '(.+):' matches 'ROMEO:' above or before his speech",
         )
-    return {user: "\n".join(parts) for user, parts in texts.items()}
+    return joined(texts, users)
+
+
+def joined(texts: Sequence[str | None], users: Sequence[str | None]) -> Texts:
+    """Join the texts of each user, separated by line breaks."""
+    by_user: defaultdict[str, list[str]] = defaultdict(list)
+    for text, user in zip(texts, users, strict=True):
+        by_user[user or ""].append(text or "")
+    return {user: "\n".join(parts) for user, parts in by_user.items()}
 
 
 def _compile(speaker: str) -> re.Pattern[str]:

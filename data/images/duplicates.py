@@ -10,6 +10,7 @@ import os
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain, count
 from pathlib import Path
 from typing import Literal
 
@@ -78,16 +79,14 @@ class DuplicateReport(Frozen):
 class _Fingerprint:
     """The properties of an image that are compared. The image with the smallest `order` in a group is kept."""
 
+    image: DuplicateImage
     folder: int
-    path: str
-    sha256: str
-    size: tuple[int, int]
     bits: int
     colour: tuple[float, float, float]
 
     @property
     def order(self) -> tuple[int, int, str]:
-        return self.folder, -self.size[0] * self.size[1], self.path
+        return self.folder, -self.image.width * self.image.height, self.image.path
 
 
 def find_duplicates(
@@ -120,7 +119,7 @@ def find_duplicates(
             name = path.relative_to(folders[folder_index]).as_posix()
             unreadable.append(Unreadable(folder=str(folders[folder_index]), path=name, reason=error.message))
         progress(done)
-    groups = [_group(folders, members) for members in _clusters(images, distance)]
+    groups = [_group(members) for members in _clusters(images, distance)]
     return DuplicateReport(distance=distance, compared=len(images), groups=tuple(groups), unreadable=tuple(unreadable))
 
 
@@ -137,18 +136,11 @@ def move_duplicates(report: DuplicateReport) -> list[tuple[Path, Path]]:
             source = folder / image.path
             wanted = folder.with_name(f"{folder.name}.duplicates") / image.path
             wanted.parent.mkdir(parents=True, exist_ok=True)
-            target = next(path for path in _numbered(wanted) if not os.path.lexists(path))
+            numbered = (wanted.with_name(f"{wanted.stem}.{number}{wanted.suffix}") for number in count(1))
+            target = next(path for path in chain([wanted], numbered) if not os.path.lexists(path))
             shutil.move(source, target)
             moved.append((source, target))
     return moved
-
-
-def _numbered(path: Path) -> Iterator[Path]:
-    yield path
-    number = 1
-    while True:
-        yield path.with_name(f"{path.stem}.{number}{path.suffix}")
-        number += 1
 
 
 def _files(folders: Sequence[Path]) -> Iterator[tuple[int, Path, str]]:
@@ -169,14 +161,18 @@ def _files(folders: Sequence[Path]) -> Iterator[tuple[int, Path, str]]:
 
 
 def _fingerprint(folders: Sequence[Path], folder_index: int, path: Path) -> _Fingerprint:
-    image, size = open_upright(path)
+    image, (width, height) = open_upright(path)
     small = np.asarray(image.resize((8, 8), Image.Resampling.BOX), dtype=np.float64)
     red, green, blue = (float(value) for value in small.mean(axis=(0, 1)))
     bits = 0
     for bit in imagehash.phash(image).hash.reshape(-1):
         bits = 2 * bits + int(bit)
-    relative = path.relative_to(folders[folder_index]).as_posix()
-    return _Fingerprint(folder_index, relative, sha256_of(path), size, bits, (red, green, blue))
+    folder = folders[folder_index]
+    name = path.relative_to(folder).as_posix()
+    found = DuplicateImage(
+        folder=str(folder), path=name, sha256=sha256_of(path), width=width, height=height, distance=0
+    )
+    return _Fingerprint(found, folder_index, bits, (red, green, blue))
 
 
 def _clusters(images: Sequence[_Fingerprint], distance: int) -> list[list[_Fingerprint]]:
@@ -201,8 +197,8 @@ def _clusters(images: Sequence[_Fingerprint], distance: int) -> list[list[_Finge
 def _pairs(images: Sequence[_Fingerprint], distance: int) -> Iterator[tuple[int, int]]:
     """Yield the indices of pairs of duplicates, enough to connect all images of each group."""
     first_of: dict[str, int] = {}
-    for index, image in enumerate(images):
-        earlier = first_of.setdefault(image.sha256, index)
+    for index, each in enumerate(images):
+        earlier = first_of.setdefault(each.image.sha256, index)
         if earlier != index:
             yield earlier, index
     # Each exact copy is now connected with the first one, so only the first ones need to be compared with each other.
@@ -225,20 +221,10 @@ def _near(
             yield int(indices[first]), int(indices[second])
 
 
-def _group(folders: Sequence[Path], members: Sequence[_Fingerprint]) -> DuplicateGroup:
-    kept = members[0]
+def _group(members: Sequence[_Fingerprint]) -> DuplicateGroup:
+    kept = members[0].bits
     return DuplicateGroup(
-        kind="exact" if len({image.sha256 for image in members}) == 1 else "near",
-        across=len({image.folder for image in members}) > 1,
-        images=tuple(
-            DuplicateImage(
-                folder=str(folders[image.folder]),
-                path=image.path,
-                sha256=image.sha256,
-                width=image.size[0],
-                height=image.size[1],
-                distance=(image.bits ^ kept.bits).bit_count(),
-            )
-            for image in members
-        ),
+        kind="exact" if len({each.image.sha256 for each in members}) == 1 else "near",
+        across=len({each.folder for each in members}) > 1,
+        images=tuple(each.image.model_copy(update={"distance": (each.bits ^ kept).bit_count()}) for each in members),
     )

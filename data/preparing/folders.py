@@ -80,9 +80,9 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
             len(first) < _LISTED
             and data
             and not options.wants_windows
-            and (joined := read_row_files(folder, data, options))
+            and (by_row := read_row_files(folder, data, options))
         ):
-            return joined
+            return by_row
         if data and all(path.suffix == ".npy" for path in data):
             return {WHOLE: _classes_of_arrays(folder, [path for path in files() if path.suffix == ".npy"], options)}
     if may_have_tables and (tables := _tables_in(files(), options, note)):

@@ -20,7 +20,7 @@ from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
-from fedbus.data.formats.text_files import Texts, read_texts
+from fedbus.data.formats.text_files import Texts, joined, read_texts
 from fedbus.data.formats.typed_tables import is_saved, read_saved
 from fedbus.data.images.decoding import open_upright
 from fedbus.data.preparing.folders import AS_CLASSES, WHOLE_IMAGES, box_format, is_read_as_table, read_folder
@@ -31,14 +31,7 @@ from fedbus.data.preparing.parts import Part, choose_parts, merge_parts, read_js
 from fedbus.data.preparing.table_images import image_sources, images_of, named_images
 from fedbus.data.preparing.table_rows import labels_of, users_of, vectors_like, vectors_of
 from fedbus.data.preparing.table_use import TableUse, find_use, note_user_column
-from fedbus.data.preparing.text_examples import (
-    LabelledTexts,
-    classified_parts,
-    joined,
-    split_windows,
-    texts_of,
-    without_labels,
-)
+from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, split_windows, texts_of, without_labels
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.schema import QuantityLabel, Scaling, SchemaFile, TableSchema
 from fedbus.data.tables.table import Table
@@ -114,8 +107,8 @@ def read_parts(
         return {WHOLE: read_mnist(source)}
     if is_batch(source):
         return read_cifar(source, options)
-    if options.label is None and not options.wants_windows and (joined := read_beside(source, options)):
-        return joined
+    if options.label is None and not options.wants_windows and (tables := read_beside(source, options)):
+        return tables
     if array_format(source):
         return array_parts(read_table(source), options)
     if source.suffix != ".txt" and not (options.label or options.read_as) and (format_ := box_format(source)):

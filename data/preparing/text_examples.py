@@ -6,7 +6,7 @@ The label of a window is the token that follows it.
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
@@ -15,7 +15,7 @@ import numpy as np
 from fedbus.data.dataset import MAX_ID, ImageEntry, SkippedEntry
 from fedbus.data.errors import TableError, TextError
 from fedbus.data.examples import Examples
-from fedbus.data.formats.text_files import Texts
+from fedbus.data.formats.text_files import Texts, joined
 from fedbus.data.preparing.options import TOKENS, SourceOptions
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.table import Table
@@ -54,14 +54,6 @@ def texts_to_classify(
         skipped=tuple(SkippedEntry(source=rows[index], reason="the text is empty") for index in empty),
         vocabulary=len(tokenizer.classes),
     )
-
-
-def joined(texts: Sequence[str | None], users: Sequence[str | None]) -> Texts:
-    """Join the texts of each user, separated by line breaks."""
-    by_user: defaultdict[str, list[str]] = defaultdict(list)
-    for text, user in zip(texts, users, strict=True):
-        by_user[user or ""].append(text or "")
-    return {user: "\n".join(parts) for user, parts in by_user.items()}
 
 
 def hold_out_ends(texts: Texts, share: float) -> tuple[Texts, Texts]:

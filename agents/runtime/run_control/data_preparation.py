@@ -127,7 +127,7 @@ def prepare_sources(sources: Sequence[ImageSource], request: Preparation, progre
     return _write_images([sources], request.out, _target(request, sources), progress)
 
 
-def write_parts(parts: Sequence[Examples], out: Path, *, name: str, licence: str, notice: str = "") -> PreparedData:
+def write_datasets(parts: Sequence[Examples], out: Path, *, name: str, licence: str, notice: str = "") -> PreparedData:
     """Write one dataset, or one for users and one for evaluation, and remove what an earlier call left in `out`."""
     folders = _folders(out, both=len(parts) > 1)
     manifests = tuple(
@@ -178,7 +178,7 @@ def _prepare_examples(
         note(f"input columns: {some_of(parts[0].columns, 20)}")
     if request.standardise is None and model is not None and parts[0].table is not None:
         _warn_of_large_values(parts[0], note)
-    return write_parts(parts, request.out, name=request.name, licence=request.licence)
+    return write_datasets(parts, request.out, name=request.name, licence=request.licence)
 
 
 def _warn_of_large_values(examples: Examples, note: Note) -> None:
@@ -236,7 +236,7 @@ def _prepare_images(
 def _write_images(
     parts: Sequence[Sequence[ImageSource]], out: Path, target: Target, progress: Progress
 ) -> PreparedData:
-    """Write the images of each part into a dataset folder, as `write_parts` writes other examples."""
+    """Write the images of each part into a dataset folder, as `write_datasets` writes other examples."""
     folders = _folders(out, both=len(parts) > 1)
     manifests, notes = [], list[str]()
     for folder, sources in zip(folders, parts, strict=True):

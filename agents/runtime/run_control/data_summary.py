@@ -158,7 +158,7 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
     if table is not None:
         facts = {
             "label": table.label.name,
-            "columns": tuple(map(summarise_column, table.columns[:SHOWN_COLUMNS])),
+            "columns": tuple(map(_summarise_column, table.columns[:SHOWN_COLUMNS])),
             "left_out": table.left_out[:SHOWN_COLUMNS],
             "user": table.user or "",
             "decimal": table.decimal,
@@ -187,7 +187,7 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
     )
 
 
-def summarise_column(column: Column) -> ColumnSummary:
+def _summarise_column(column: Column) -> ColumnSummary:
     """Describe a column's type and content in words."""
     match column:
         case NumberColumn(name=name, low=low, high=high, width=width):

@@ -13,7 +13,7 @@ import typer
 
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data, prepare_sources, write_parts
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data, prepare_sources, write_datasets
 from fedbus.agents.tools.cli import labels
 from fedbus.agents.tools.cli.command_groups import AliasCommand, AliasGroup
 from fedbus.agents.tools.cli.console import console
@@ -37,7 +37,7 @@ from fedbus.data.plots import counts_table, draw_counts
 from fedbus.data.preparing.options import Option, Preparation, options_of
 from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
 
-PICTURES = "pictures"
+_PICTURES = "pictures"
 app = typer.Typer(cls=AliasGroup, help="Prepare, inspect and convert datasets.", no_args_is_help=True)
 app.add_typer(labels.app, name="labels")
 
@@ -132,7 +132,7 @@ def sample(
     which: Annotated[
         str,
         typer.Argument(
-            metavar="|".join((*SAMPLES, PICTURES)),
+            metavar="|".join((*SAMPLES, _PICTURES)),
             help="Sample to write: Fashion-MNIST as vectors, a text, or image files.",
         ),
     ],
@@ -144,15 +144,15 @@ def sample(
     modules, and each module is a user. The pictures are image files in one folder per class, which fedbus data prepare
     converts into a dataset.
     """
-    if which == PICTURES:
+    if which == _PICTURES:
         for folder in write_images(out):
             console.print(f"{folder}: {sum(1 for _ in folder.rglob('*.png'))} images", soft_wrap=True)
         return
     if which not in SAMPLES:
-        raise typer.BadParameter(f"there is no sample {which!r}; choose one of {', '.join((*SAMPLES, PICTURES))}")
+        raise typer.BadParameter(f"there is no sample {which!r}; choose one of {', '.join((*SAMPLES, _PICTURES))}")
     data = fashion_vectors(SampleSettings().fashion_mnist or DEFAULT_SOURCE) if which == VECTORS else SAMPLES[which]()
     parts = [data.users, data.held_out]
-    print_prepared(write_parts(parts, out, name=data.name, licence=data.licence, notice=data.notice))
+    print_prepared(write_datasets(parts, out, name=data.name, licence=data.licence, notice=data.notice))
 
 
 @app.command("import-json", cls=AliasCommand)

@@ -92,10 +92,14 @@ def test_limits_and_passwords_are_checked_before_anything_is_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = packed(tmp_path / "a.zip", {"1": b"0" * 40_000, "2": b""})
-    with pytest.raises(ArchiveError, match="has 2 files; at most 1 are allowed"):
-        unpack(path, tmp_path / "out", max_files=1)
-    with pytest.raises(ArchiveError, match=r"has 0\.0 MB when unpacked"):
-        unpack(path, tmp_path / "out", max_bytes=39_999)
+    with monkeypatch.context() as patched:
+        patched.setattr(archives, "MAX_FILES", 1)
+        with pytest.raises(ArchiveError, match="has 2 files; at most 1 are allowed"):
+            unpack(path, tmp_path / "out")
+    with monkeypatch.context() as patched:
+        patched.setattr(archives, "MAX_BYTES", 39_999)
+        with pytest.raises(ArchiveError, match=r"has 0\.0 MB when unpacked"):
+            unpack(path, tmp_path / "out")
     unpack(path, tmp_path / "small")
     monkeypatch.setattr(archives, "HARMLESS_BYTES", 1_000)
     with pytest.raises(ArchiveError, match="made to fill disks"):
@@ -145,14 +149,18 @@ def tar_of(path: Path, *names: str, kind: bytes = tarfile.REGTYPE) -> Path:
     return path
 
 
-def test_a_tar_file_is_unpacked_with_the_same_limits(tmp_path: Path) -> None:
+def test_a_tar_file_is_unpacked_with_the_same_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path, out = tmp_path / "a.tar.gz", tmp_path / "out"
     assert archives.is_archive(tar_of(path, "./data/neg/1"))
     assert (unpack(path, out).content / "neg" / "1").read_bytes() == b"abc"
-    with pytest.raises(ArchiveError, match="at least 2 files"):
-        unpack(path, out, max_files=1)
-    with pytest.raises(ArchiveError, match="when unpacked"):
-        unpack(path, out, max_bytes=5)
+    with monkeypatch.context() as patched:
+        patched.setattr(archives, "MAX_FILES", 1)
+        with pytest.raises(ArchiveError, match="at least 2 files"):
+            unpack(path, out)
+    with monkeypatch.context() as patched:
+        patched.setattr(archives, "MAX_BYTES", 5)
+        with pytest.raises(ArchiveError, match="when unpacked"):
+            unpack(path, out)
     path.write_bytes(path.read_bytes()[:-8] + bytes(8))
     with pytest.raises(ArchiveError, match="damaged"):
         unpack(path, out)

@@ -25,8 +25,8 @@ from fedbus.data.partition import (
     partition,
     pathological,
     shards,
-    sizes_of,
 )
+from fedbus.data.partition_sizes import sizes_of
 
 LABELS = np.random.default_rng(0).permutation(np.repeat(np.arange(10), 200))
 SCHEMES: list[Callable[[int, int], Partition]] = [
