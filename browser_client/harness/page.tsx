@@ -8,7 +8,7 @@ import type { ClientView } from '../src/gateway/client';
 import { App } from '../src/dashboard/app';
 import { ModelContext } from '../src/dashboard/context';
 import { type GatewayLink, Model } from '../src/dashboard/model';
-import { Task } from '../src/dashboard/pages/train';
+import { TaskPanel } from '../src/dashboard/pages/train';
 import { deviceResults } from '../src/objects/results';
 import { type Target, toImages } from '../src/training/image_files';
 import type { Participation } from '../src/tab/participation';
@@ -47,7 +47,7 @@ window.harness = (command) =>
 window.show = (view) => {
   render(
     <ModelContext.Provider value={new Model(null, () => {})}>
-      <Task view={view} held={view.shown!} isIdle={false} />
+      <TaskPanel view={view} held={view.shown!} isIdle={false} />
     </ModelContext.Provider>,
     document.body,
   );

@@ -8,7 +8,7 @@ import { type Ref, type Task, TaskSpec } from '../src/schemas/generated/protocol
 import { choose, engines } from '../src/training/choice';
 import type { Engine } from '../src/training/engine';
 import { FrozenLayers, nameLayers } from '../src/training/features';
-import { kindOf } from '../src/training/kind';
+import { taskTypeOf } from '../src/training/kind';
 import { filesOf, offered, parseManifest } from '../src/training/manifest';
 import { runTask } from '../src/training/task';
 import { countBuffers } from './buffers';
@@ -101,7 +101,7 @@ async function run({ tasks, threads, engine: wanted, cycles, placement, ...more 
       opened = { artifacts: spec.artifacts.sha256, engine: new RecordingEngine(engine), layers };
     }
     const { engine, layers: name }: OpenEngine = opened;
-    const kind = kindOf(spec)(manifest.model);
+    const kind = taskTypeOf(spec)(manifest.model);
     const shard = kind.decode(await objects.get(task.shard));
     const base = new Float32Array((await objects.get(spec.base_model)).buffer);
     if (cycles > 0) {

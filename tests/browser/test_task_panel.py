@@ -14,7 +14,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="session")
 TEXTS = {"type": "windows", "texts": ["the cat sat on the ma", "two lines\nand <b>no</b> markup"]}
 
 SHOW = """view => {
-  const { pictures, rows } = view.shown.exhibit;
+  const { pictures, rows } = view.shown.contents.exhibit;
   if (rows !== undefined) rows.data = Float32Array.from(rows.data);
   if (pictures !== undefined) pictures.data = Uint8Array.from(pictures.data);
   window.show(view);
@@ -35,9 +35,7 @@ def view_of(exhibit: dict[str, Any], classes: list[str], select: str) -> dict[st
         "lease": "a",
         "task": {"user": "u1", "round": 3, "labels": [0, 1]},
         "stage": "training",
-        "exhibit": exhibit,
-        "classes": classes,
-        "select": select,
+        "contents": {"exhibit": exhibit, "classes": classes, "select": select},
         "predictions": [0, 0],
         "progress": progress,
     }

@@ -1,6 +1,6 @@
 /** Format numbers, times and sizes for the dashboard, and describe the states of users and runs. */
 import type { RoundView, TaskView } from '../runs/round_view';
-import type { ClientView, RunView } from '../runs/run_view';
+import type { RunClient, RunView } from '../runs/run_view';
 import { expectedExamples, type RunStart } from '../runs/settings_table';
 
 /** Shown in place of an unknown value. */
@@ -134,7 +134,7 @@ const ACTIVITIES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Describe the task that a client works on. Empty if its last one is done: its progress stays until the round ends. */
-export function currentTask(view: RunView, { client, progress }: ClientView): string {
+export function currentTask(view: RunView, { client, progress }: RunClient): string {
   const task = progress && view.rounds.get(progress.round)?.tasks.get(progress.user);
   if (!task || task.state !== 'working' || task.client !== client || view.finished_at !== null) return '';
   return `${task.user}: ${ACTIVITIES.get(progress.phase) ?? progress.phase}`;

@@ -1,4 +1,5 @@
 /** The sweep whose folder serves the dashboard, as `fedbus sweep --dashboard` does. */
+import { sleep } from '../objects/requests';
 import { readRecording } from '../runs/recording_file';
 import { CheckError, parseJson } from '../schemas/checks';
 import { SweepState } from '../schemas/generated/results';
@@ -45,7 +46,7 @@ export class ServedSweep {
         if (error instanceof CheckError) this.problem = error.message;
       }
       this.onChange();
-      await pause();
+      await sleep(REFRESH_MS);
     }
   }
 
@@ -62,7 +63,7 @@ export class ServedSweep {
         break;
       } catch {
         failures += 1;
-        await pause();
+        await sleep(REFRESH_MS);
       }
     }
     this.hasEnded = true;
@@ -70,8 +71,6 @@ export class ServedSweep {
     this.onChange();
   }
 }
-
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
 
 /** Load the recording of a run, unless it is open. A run has the name of its file. */
 export async function openSweptRun(model: Model, run: string): Promise<void> {

@@ -23,11 +23,7 @@ class Tab implements TabClient {
 
   load(): Promise<Participation> {
     this.#loading ??= import('../tab/participation').then((module) => {
-      this.participation = new module.Participation(this.settings, () => {
-        // Scripts that control the browser read this attribute. Do not set it in `draw`, which a hidden tab skips.
-        document.body.dataset.state = this.participation?.state ?? 'idle';
-        this.onChange();
-      });
+      this.participation = new module.Participation(this.settings, this.onChange);
       return this.participation;
     });
     this.#loading.catch(() => {

@@ -2,19 +2,10 @@
  * The client's state machine: requests tasks, has them trained, uploads the updates, and resumes after a lost
  * connection.
  */
-import { DEFAULT_KIND, ERROR_CODES, MAX_REASON, NO_FAULT } from '../schemas/generated/constants';
-import type {
-  Assignment,
-  Ref,
-  ServerMessage,
-  Task,
-  TaskSpec,
-  UploadRejected,
-  Welcome,
-} from '../schemas/generated/protocol';
-import type { Exhibit } from '../training/kind';
+import { ERROR_CODES, MAX_REASON, NO_FAULT } from '../schemas/generated/constants';
+import type { Assignment, ServerMessage, Task, UploadRejected, Welcome } from '../schemas/generated/protocol';
 import type { TaskProgress } from '../training/task';
-import type { Trainer, TrainerEvent } from '../training/trainer';
+import type { TaskContents, Trainer, TrainerEvent } from '../training/trainer';
 import type { Connection, ConnectionOptions, ConnectionState } from './connection';
 import { Upload } from './upload';
 
@@ -40,19 +31,10 @@ export interface ActiveTask {
   readonly lease: string;
   readonly task: Task;
   stage: 'queued' | 'training' | 'uploading';
-  /** The examples in the form in which the dashboard shows them, or null until they are loaded. */
-  exhibit: Exhibit | null;
-  /** The model's `tokenizer.json`, if it has one. Only the dashboard needs it. */
-  tokenizer: Ref | null;
-  classes: readonly string[];
-  /** Whether the task trains on all labelled examples, or only on the misclassified ones. */
-  select: TaskSpec['select'];
-  /** The task type. */
-  kind: string;
+  /** Null until the task's data are loaded. */
+  contents: TaskContents | null;
   /** The predicted class of each example. */
   predictions: readonly number[];
-  /** True if the task trains on the person's own images. The gateway then receives neither losses nor predictions. */
-  own: boolean;
   progress: TaskProgress | null;
   upload: Upload | null;
 }
@@ -229,13 +211,8 @@ export class Client {
       lease,
       task,
       stage: 'queued',
-      exhibit: null,
-      tokenizer: null,
-      classes: [],
-      select: 'mismatched',
-      kind: DEFAULT_KIND,
+      contents: null,
       predictions: [],
-      own: false,
       progress: null,
       upload: null,
     };
@@ -272,19 +249,16 @@ export class Client {
   #onTaskEvent(task: ActiveTask, event: Extract<TrainerEvent, { lease: string }>): void {
     switch (event.type) {
       case 'started':
-        task.exhibit = event.exhibit;
-        task.tokenizer = event.tokenizer;
-        task.classes = event.classes;
-        task.select = event.select;
-        task.kind = event.kind;
-        task.own = event.own;
+        task.contents = event;
         this.view.shown = task;
         break;
       case 'progress': {
         task.progress = event.progress;
         task.predictions = event.predictions;
         const { share: _, ...metrics } = event.progress;
-        const progress = task.own ? { ...metrics, images_seen: 0, mismatched_images: 0, loss: null } : metrics;
+        const progress = task.contents?.own
+          ? { ...metrics, images_seen: 0, mismatched_images: 0, loss: null }
+          : metrics;
         this.#connection.send({ type: 'progress', lease: task.lease, ...progress });
         break;
       }
@@ -336,7 +310,8 @@ export class Client {
   #updateShown(): void {
     const { shown } = this.view;
     if (shown === null || shown === this.#lastAccepted || this.#tasks.get(shown.lease) === shown) return;
-    this.view.shown = [...this.#tasks.values()].filter(({ exhibit }) => exhibit !== null).at(-1) ?? this.#lastAccepted;
+    this.view.shown =
+      [...this.#tasks.values()].filter(({ contents }) => contents !== null).at(-1) ?? this.#lastAccepted;
   }
 
   /**

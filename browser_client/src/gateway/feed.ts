@@ -32,9 +32,12 @@ export function feedsInTurn<T extends Pick<RunFeed, 'isOpen' | 'isCaughtUp' | 'o
 
 export class RunFeed {
   #source: EventSource | null = null;
-  #isUnknown = false;
-  #isCaughtUp = false;
-  #openedAt = -Infinity;
+  /** True if the gateway reported that the run does not exist. */
+  isUnknown = false;
+  /** True if the feed has sent all events that existed when it was opened. */
+  isCaughtUp = false;
+  /** When the feed was opened last, on the clock of `performance.now`. */
+  openedAt = -Infinity;
 
   /**
    * `gateway` is its base URL, which ends in a slash. `onChange` is called after every message, and when the feed ends.
@@ -50,40 +53,25 @@ export class RunFeed {
     return this.#source !== null;
   }
 
-  /** True if the feed has sent all events that existed when it was opened. */
-  get isCaughtUp(): boolean {
-    return this.#isCaughtUp;
-  }
-
-  /** When the feed was opened last, on the clock of `performance.now`. */
-  get openedAt(): number {
-    return this.#openedAt;
-  }
-
-  /** True if the gateway reported that the run does not exist. */
-  get isUnknown(): boolean {
-    return this.#isUnknown;
-  }
-
   /** Continue after the last received event. Call this again after the feed has ended. */
   open(): void {
     if (this.#source !== null) return;
-    this.#isCaughtUp = false;
-    this.#openedAt = performance.now();
+    this.isCaughtUp = false;
+    this.openedAt = performance.now();
     const url = new URL(`runs/${this.playback.run}/events`, this.gateway);
     url.searchParams.set('since', String(this.playback.lastSequence));
     // Request a 404 for a run that does not exist, so that the page can report it.
     url.searchParams.set('wait', '0');
     const source = new EventSource(url, { fetch: this.fetchFrom });
     source.onopen = () => {
-      this.#isUnknown = false;
+      this.isUnknown = false;
     };
     source.onmessage = ({ data, lastEventId }: MessageEvent<string>) => {
       this.playback.push(data, Number(lastEventId));
       this.onChange();
     };
     source.addEventListener('caught-up', () => {
-      this.#isCaughtUp = true;
+      this.isCaughtUp = true;
       this.playback.caughtUp();
       this.onChange();
     });
@@ -100,7 +88,7 @@ export class RunFeed {
       // An EventSource reconnects by itself after a lost connection, but not after an error response.
       if (source.readyState !== EventSource.CLOSED) return;
       this.close();
-      this.#isUnknown = code !== undefined && NO_SUCH_RUN.includes(code);
+      this.isUnknown = code !== undefined && NO_SUCH_RUN.includes(code);
       this.onChange();
     };
     this.#source = source;

@@ -2,6 +2,7 @@
  * Uploads one update: in a single frame if it fits into a chunk, otherwise in several chunks. After a lost connection,
  * the upload resumes at the gateway's offset.
  */
+import { bytesOf } from '../schemas/bytes';
 import { CHUNK_HEADER_BYTES, WHOLE_UPDATE } from '../schemas/generated/constants';
 import type { ClientMessage, UpdateMetrics, WholeUpdate } from '../schemas/generated/protocol';
 
@@ -86,29 +87,19 @@ export class Upload {
   }
 }
 
-/** Encode one chunk of an upload: upload number (u32) and offset (u64), both little-endian, then the bytes. */
-export function encodeChunk(upload: number, offset: number, data: Uint8Array): Uint8Array<ArrayBuffer> {
-  return encodeFrame(upload, offset, data);
-}
-
 /**
  * Encode a whole update: `WHOLE_UPDATE` (u32) and the size of the JSON (u64), both little-endian, then the JSON and the
  * bytes.
  */
 export function encodeWhole(update: WholeUpdate, data: Uint8Array): Uint8Array<ArrayBuffer> {
   const text = new TextEncoder().encode(JSON.stringify(update));
-  return encodeFrame(WHOLE_UPDATE, text.length, text, data);
+  return encodeChunk(WHOLE_UPDATE, text.length, text, data);
 }
 
-function encodeFrame(first: number, second: number, ...parts: Uint8Array[]): Uint8Array<ArrayBuffer> {
-  const frame = new Uint8Array(parts.reduce((size, part) => size + part.length, CHUNK_HEADER_BYTES));
-  const view = new DataView(frame.buffer);
-  view.setUint32(0, first, true);
-  view.setBigUint64(4, BigInt(second), true);
-  let at = CHUNK_HEADER_BYTES;
-  for (const part of parts) {
-    frame.set(part, at);
-    at += part.length;
-  }
-  return frame;
+/** Encode one chunk of an upload: upload number (u32) and offset (u64), both little-endian, then the bytes. */
+export function encodeChunk(upload: number, offset: number, ...parts: Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const header = new DataView(new ArrayBuffer(CHUNK_HEADER_BYTES));
+  header.setUint32(0, upload, true);
+  header.setBigUint64(4, BigInt(offset), true);
+  return bytesOf([header, ...parts]);
 }

@@ -22,17 +22,16 @@ export function retryDelayMs(attempt: number): number {
   return FIRST_DELAY_MS * 2 ** attempt;
 }
 
+export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
 /** Return the result of `work`, which is repeated if it fails. Throws the error of the last attempt. */
-export async function withRetries<T>(
-  work: () => Promise<T>,
-  sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms)),
-): Promise<T> {
+export async function withRetries<T>(work: () => Promise<T>, wait = sleep): Promise<T> {
   for (let attempt = 0; ; attempt++) {
     try {
       return await work();
     } catch (error) {
       if (attempt >= MAX_RETRIES) throw error;
     }
-    await sleep(retryDelayMs(attempt));
+    await wait(retryDelayMs(attempt));
   }
 }

@@ -3,7 +3,7 @@ import { sha256 } from '@noble/hashes/sha2.js';
 import { bytesToHex } from '@noble/hashes/utils.js';
 import type { Ref } from '../schemas/generated/protocol';
 import type { ObjectCache } from './cache';
-import { MAX_RETRIES, retryDelayMs } from './requests';
+import { MAX_RETRIES, retryDelayMs, sleep } from './requests';
 
 /** Milliseconds without new bytes after which a download is aborted and resumed where it stopped. */
 const STALL_TIMEOUT_MS = 20_000;
@@ -33,7 +33,7 @@ export class ObjectStore {
     private readonly cache: ObjectCache | null,
     private readonly onDownload: OnDownload = () => undefined,
     private readonly fetchFrom: typeof fetch = (...args) => fetch(...args),
-    private readonly sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms)),
+    private readonly wait = sleep,
   ) {
     this.#isCaching = cache !== null;
   }
@@ -91,7 +91,7 @@ export class ObjectStore {
           `the download of object ${ref.sha256} stopped at byte ${partial.loaded} of ${ref.size}`,
         );
       }
-      await this.sleep(retryDelayMs(attempt));
+      await this.wait(retryDelayMs(attempt));
     }
   }
 
@@ -100,12 +100,14 @@ export class ObjectStore {
    * ObjectError if a retry cannot help, and any other error if the connection is lost.
    */
   async #attempt(url: string, partial: PartialObject): Promise<void> {
-    const watchdog = new Watchdog(STALL_TIMEOUT_MS);
+    const stalled = new AbortController();
+    const watch = () => setTimeout(() => stalled.abort(), STALL_TIMEOUT_MS);
+    let timer = watch();
     try {
       const response = await this.fetchFrom(url, {
         headers: partial.loaded > 0 ? { range: `bytes=${partial.loaded}-` } : {},
         cache: this.#isCaching ? 'no-store' : 'default',
-        signal: watchdog.signal,
+        signal: stalled.signal,
       });
       if ([401, 403, 404].includes(response.status))
         throw new ObjectError(
@@ -113,14 +115,15 @@ export class ObjectStore {
           `the gateway did not provide object ${partial.ref.sha256} (${response.status})`,
         );
       if (!response.ok || response.body === null) return;
-      if (response.status !== 206) partial.restart();
+      if (response.status !== 206) partial.loaded = 0;
       const reader = response.body.getReader();
       for (let part = await reader.read(); !part.done; part = await reader.read()) {
-        watchdog.reset();
+        clearTimeout(timer);
+        timer = watch();
         partial.add(part.value);
       }
     } finally {
-      watchdog.stop();
+      clearTimeout(timer);
     }
   }
 }
@@ -141,10 +144,6 @@ class PartialObject {
     return this.loaded === this.ref.size;
   }
 
-  restart(): void {
-    this.loaded = 0;
-  }
-
   add(part: Uint8Array): void {
     if (this.loaded + part.length > this.ref.size) {
       throw new ObjectError('object_corrupt', `object ${this.ref.sha256} is longer than ${this.ref.size} bytes`);
@@ -152,29 +151,6 @@ class PartialObject {
     this.bytes.set(part, this.loaded);
     this.loaded += part.length;
     this.onDownload(this.ref, this.loaded);
-  }
-}
-
-/** Aborts its signal if `reset` is not called for `timeoutMs` milliseconds. */
-class Watchdog {
-  readonly #controller = new AbortController();
-  #timer: ReturnType<typeof setTimeout>;
-
-  constructor(private readonly timeoutMs: number) {
-    this.#timer = setTimeout(() => this.#controller.abort(), timeoutMs);
-  }
-
-  get signal(): AbortSignal {
-    return this.#controller.signal;
-  }
-
-  reset(): void {
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.#controller.abort(), this.timeoutMs);
-  }
-
-  stop(): void {
-    clearTimeout(this.#timer);
   }
 }
 

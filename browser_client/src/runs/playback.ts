@@ -114,13 +114,7 @@ export class Playback {
 
   /** Return the number of events up to a time, in milliseconds since the epoch. */
   positionAt(time: number): number {
-    let [low, high] = [0, this.entries.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (Date.parse(this.entries[middle]!.time) <= time) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return this.#countWhile((entry) => Date.parse(entry.time) <= time);
   }
 
   /** Return the position `ms` milliseconds later, or earlier if negative. It differs by at least one event. */
@@ -132,13 +126,7 @@ export class Playback {
   }
 
   withSequence(sequence: number): Entry | null {
-    let [low, high] = [0, this.entries.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (this.entries[middle]!.sequence < sequence) low = middle + 1;
-      else high = middle;
-    }
-    const entry = this.entries[low];
+    const entry = this.entries[this.#countWhile((each) => each.sequence < sequence)];
     return entry?.sequence === sequence ? entry : null;
   }
 
@@ -175,6 +163,17 @@ export class Playback {
   /** Return the events that this one caused. */
   effectsOf(entry: Entry): readonly Entry[] {
     return this.#effects.get(entry.id) ?? [];
+  }
+
+  /** Return the number of events for which a condition holds, by binary search. They must be the first ones. */
+  #countWhile(holds: (entry: Entry) => boolean): number {
+    let [low, high] = [0, this.entries.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (holds(this.entries[middle]!)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   #target(): number {

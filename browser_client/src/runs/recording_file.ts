@@ -2,6 +2,8 @@
  * Reads recordings. A recording has the events of one run in order, and objects by SHA-256. `fedbus record` writes such
  * files, and the HTML reports of runs contain them.
  */
+import { sleep } from '../objects/requests';
+import { fromBase64 } from '../schemas/bytes';
 import { type Check, type Checked, CheckError, integer, parseJson, record, text } from '../schemas/checks';
 import { NAME } from '../schemas/generated/constants';
 import { NEWEST_FORMAT } from '../schemas/generated/events';
@@ -40,7 +42,7 @@ export async function readRecording(bytes: Blob): Promise<RecordedRun> {
       reader.add(chunk);
       // Pause now and then, because chunks that are already loaded arrive without a break and would block the tab.
       if (performance.now() - pausedAt < SLICE_MS) continue;
-      await new Promise((resolve) => setTimeout(resolve));
+      await sleep(0);
       pausedAt = performance.now();
     }
   } catch (error) {
@@ -136,11 +138,4 @@ class LineReader {
 function readEventLine(line: string, where: string): RecordedEvent | null {
   const [, before, json] = EVENT_LINE.exec(line) ?? [];
   return json === undefined ? null : { ...parseJson(`${before}}`, position, where), json };
-}
-
-export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
-  const binary = atob(text);
-  const bytes = new Uint8Array(binary.length);
-  for (let at = 0; at < binary.length; at++) bytes[at] = binary.charCodeAt(at);
-  return bytes;
 }

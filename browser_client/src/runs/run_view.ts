@@ -8,7 +8,7 @@ import type { KnownEvent, RoundEvent } from './entry';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { RoundRouter } from './router';
 
-export interface ClientView {
+export interface RunClient {
   readonly client: string;
   /** Name of its training engine. Empty until its first update. */
   engine: string;
@@ -43,7 +43,7 @@ export interface RunView {
   base_halves: Halves | null;
   /** The users whose examples are labelled. */
   readonly labelled: Set<string>;
-  readonly clients: Map<string, ClientView>;
+  readonly clients: Map<string, RunClient>;
   readonly rounds: Map<number, RoundView>;
   /** Only in asynchronous runs: assigns updates to rounds. */
   router: RoundRouter | null;
@@ -106,6 +106,10 @@ export function latestScore(view: RunView): Score | null {
   const latest = Math.max(...accuracyByRound(view).keys());
   return view.rounds.get(latest)?.score ?? view.base;
 }
+
+/** Return the number of rounds that have a model. */
+export const roundsDone = ({ rounds }: RunView): number =>
+  [...rounds.values()].filter(({ model }) => model !== null).length;
 
 /** Return the accuracy of the latest evaluated model. */
 export const latestAccuracy = (view: RunView): number | null => latestScore(view)?.accuracy ?? null;
@@ -188,8 +192,8 @@ function roundOf(view: RunView, number: number): RoundView {
   return round;
 }
 
-function clientOf(view: RunView, name: string): ClientView {
-  const client: ClientView = view.clients.get(name) ?? {
+function clientOf(view: RunView, name: string): RunClient {
+  const client: RunClient = view.clients.get(name) ?? {
     client: name,
     engine: '',
     updates: 0,

@@ -40,6 +40,10 @@ export function secondsBetween(from: string | null, to: string | null): number |
 /** Return the seconds from the round's start to its new model, or null while there is none. */
 export const roundSeconds = (round: RoundView): number | null => secondsBetween(round.started_at, round.published_at);
 
+/** Return the median of `roundSeconds`, or null if no round has a model. */
+export const usualSeconds = (rounds: Iterable<RoundView>): number | null =>
+  median([...rounds].flatMap((round) => roundSeconds(round) ?? []));
+
 /** Return the seconds that each finished stage of the round took. */
 export function secondsByStage(round: RoundView): Readonly<Record<Stage, number | null>> {
   return {
@@ -60,6 +64,12 @@ export function computationStart(task: TaskView): number | null {
   return Math.max(Date.parse(task.assigned_at ?? task.submitted_at), Date.parse(task.submitted_at) - computed);
 }
 
+/** Estimate the seconds for which a task waited for a client, or return null before its update. */
+export function secondsWaited(task: TaskView): number | null {
+  const began = computationStart(task);
+  return began === null ? null : (began - Date.parse(task.assigned_at ?? task.submitted_at!)) / 1000;
+}
+
 /** Return the task with the last update that counts. */
 export function lastCountedTask(round: RoundView): TaskView | null {
   let [last, latest]: [TaskView | null, number] = [null, -Infinity];
@@ -78,7 +88,7 @@ export function lastCountedTask(round: RoundView): TaskView | null {
 export function explainRound(round: RoundView, others: readonly RoundView[]): readonly string[] {
   const seconds = roundSeconds(round);
   if (seconds === null) return [];
-  const usual = median(others.flatMap((other) => roundSeconds(other) ?? []));
+  const usual = usualSeconds(others);
   const took = `Round ${round.round} took ${formatSeconds(seconds)}`;
   const sentences = [
     usual === null
@@ -106,8 +116,7 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
 }
 
 function aboutLastUpdate(task: TaskView): readonly string[] {
-  const began = computationStart(task)!;
-  const waited = (began - Date.parse(task.assigned_at ?? task.submitted_at!)) / 1000;
+  const waited = secondsWaited(task)!;
   const computed = task.predict_s + task.train_s;
   const sentence =
     `The last update was the one for ${task.user}. ` +

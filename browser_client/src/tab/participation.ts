@@ -40,6 +40,8 @@ export class Participation {
         }),
       () => {
         this.#reloadIfStuck();
+        // Scripts that control the browser read this attribute, also while the tab is hidden and draws nothing.
+        document.body.dataset.state = this.state;
         onChange();
       },
     );
@@ -153,8 +155,5 @@ export class OwnGuesses {
 
 /** Train without showing the dashboard, because drawing it would take a third of the CPU time. */
 export function trainHeadless(settings: Settings): void {
-  const participation = new Participation(settings, () => {
-    document.body.dataset.state = participation.state;
-  });
-  participation.start();
+  new Participation(settings, () => undefined).start();
 }

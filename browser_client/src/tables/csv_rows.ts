@@ -1,7 +1,7 @@
 /** Read the rows of a CSV file whose columns a run's table has, too. */
 import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
-import { textOf } from '../texts/encode';
+import { decodeFile } from '../texts/encode';
 import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
 import { findDayFirst, findDecimal, MS_PER_DAY, type Notation, numberOf, timeOf, withoutUnit } from './notation';
 
@@ -22,7 +22,7 @@ const HEADER_ROWS = 20;
 
 export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): CsvRows {
   const { columns, label } = schema;
-  const lines = Papa.parse<string[]>(textOf(bytes)).data.map((row) => row.map(plain));
+  const lines = Papa.parse<string[]>(decodeFile(bytes)).data.map((row) => row.map(plain));
   const names = columns.map((column) => column.name);
   const header = lines.slice(0, HEADER_ROWS).findIndex((row) => names.every((column) => positionOf(column, row) >= 0));
   if (header < 0) {

@@ -3,7 +3,7 @@ import { PADDING } from '../schemas/generated/constants';
 import type { Rows } from '../training/safetensors';
 
 /** Decode a text file: UTF-16 with a mark at its beginning, UTF-8, or else the code page of Windows. */
-export function textOf(bytes: Uint8Array): string {
+export function decodeFile(bytes: Uint8Array): string {
   const [first, second] = bytes;
   if (first === 0xff && second === 0xfe) return new TextDecoder('utf-16le').decode(bytes);
   if (first === 0xfe && second === 0xff) return new TextDecoder('utf-16be').decode(bytes);

@@ -1,6 +1,7 @@
 /**
  * Encodes updates. The bytes are identical to those of agents/core/learning/encodings.py, which describes the formats.
  */
+import { bytesOf } from '../schemas/bytes';
 
 /** Number of values that share one scale in the int8 encoding. */
 const BLOCK = 1024;
@@ -18,7 +19,7 @@ export function encodeUpdate(delta: Float32Array<ArrayBuffer>, encoding: string)
     throw new EncodingError('training diverged: the update has NaN or infinite values. Lower the learning rate');
   }
   if (encoding === 'float32') return new Uint8Array(delta.buffer, delta.byteOffset, delta.byteLength);
-  if (encoding === 'float16') return encodeHalf(delta);
+  if (encoding === 'float16') return new Uint8Array(Uint16Array.from(delta, halfBits).buffer);
   if (encoding === 'int8') return encodeInt8(delta);
   const fraction = Number(/^topk:((?:0|1)(?:\.[0-9]{1,9})?)$/.exec(encoding)?.[1]);
   if (fraction > 0 && fraction <= 1) return encodeTopK(delta, fraction);
@@ -36,14 +37,7 @@ export function withState(
   if (!state.every(Number.isFinite)) {
     throw new EncodingError("training diverged: the user's state has NaN or infinite values. Lower the learning rate");
   }
-  const out = new Uint8Array(update.length + state.byteLength);
-  out.set(update);
-  out.set(new Uint8Array(state.buffer, state.byteOffset, state.byteLength), update.length);
-  return out;
-}
-
-function encodeHalf(delta: Float32Array): Uint8Array<ArrayBuffer> {
-  return new Uint8Array(Uint16Array.from(delta, halfBits).buffer);
+  return bytesOf([update, state]);
 }
 
 /** Return the bits of a float16, rounded to nearest, ties to even. */
@@ -75,10 +69,7 @@ function encodeInt8(delta: Float32Array): Uint8Array<ArrayBuffer> {
       quantised[at] = Math.max(-127, Math.min(127, roundToEven(delta[at]! / scale)));
     }
   }
-  const out = new Uint8Array(scales.byteLength + quantised.length);
-  out.set(new Uint8Array(scales.buffer));
-  out.set(new Uint8Array(quantised.buffer), scales.byteLength);
-  return out;
+  return bytesOf([scales, quantised]);
 }
 
 /** Keep a fraction of the values, the largest in magnitude. Return their uint32 indices, then their float32 values. */
@@ -89,10 +80,7 @@ function encodeTopK(delta: Float32Array, fraction: number): Uint8Array<ArrayBuff
     (a, b) => Math.abs(delta[b]!) - Math.abs(delta[a]!) || a - b,
   );
   const indices = largestFirst.slice(0, kept).sort();
-  const out = new Uint8Array(8 * kept);
-  out.set(new Uint8Array(indices.buffer));
-  out.set(new Uint8Array(Float32Array.from(indices, (index) => delta[index]!).buffer), 4 * kept);
-  return out;
+  return bytesOf([indices, Float32Array.from(indices, (index) => delta[index]!)]);
 }
 
 function roundToEven(value: number): number {

@@ -1,5 +1,9 @@
-/** The interface of a training engine, the program that computes predictions and training steps. */
+/**
+ * The interface of a training engine, the program that computes predictions and training steps, and the parts that all
+ * engines share.
+ */
 import type { Manifest } from '../schemas/generated/manifest';
+import { forwardBatch, sizeOf } from './manifest';
 import type { Speed } from './speed';
 
 /** The contents of an engine's files, by their role in the manifest. */
@@ -71,4 +75,38 @@ export function messageOf(error: unknown): string {
 /** Return the name of an engine or task type from its module: `ort-training` for `./engines/ort_training.ts`. */
 export function moduleName(path: string): string {
   return path.replace(/^.*\/|\.ts$/g, '').replaceAll('_', '-');
+}
+
+/** Return the file with this role. Throws EngineError if it is missing. */
+export function fileOf(files: EngineFiles, role: string): Uint8Array<ArrayBuffer> {
+  const file = files.get(role);
+  if (file === undefined) throw new EngineError(`the file for ${role} is missing`);
+  return file;
+}
+
+/** Throw EngineError unless `base` has a value for each trainable parameter. */
+export function checkBase(base: Float32Array, { trainable_count: count }: Manifest): void {
+  if (base.length !== count) {
+    throw new EngineError(`the base model has ${base.length} parameters, the artifacts train ${count}`);
+  }
+}
+
+/**
+ * Apply `run` to as many of `count` examples at a time as fit in memory, and join the results. `shape` is that of one
+ * example's result.
+ */
+export async function runInParts(
+  manifest: Manifest,
+  values: Float32Array,
+  count: number,
+  shape: readonly number[],
+  run: (part: Float32Array, examples: number) => Promise<Float32Array>,
+): Promise<Float32Array<ArrayBuffer>> {
+  const all = new Float32Array(count * sizeOf(shape));
+  const [size, batch] = [values.length / count, forwardBatch(manifest)];
+  for (let at = 0; at < count; at += batch) {
+    const examples = Math.min(batch, count - at);
+    all.set(await run(values.subarray(at * size, (at + examples) * size), examples), at * sizeOf(shape));
+  }
+  return all;
 }

@@ -4,6 +4,7 @@
  */
 import type { Results } from '../objects/results';
 import { sha256Hex } from '../objects/store';
+import { bytesOf } from '../schemas/bytes';
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Ref } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
@@ -83,21 +84,12 @@ export class FrozenLayers {
 }
 
 /** Return the values of one of `count` examples, without copying them. */
-export function part(values: Float32Array<ArrayBuffer>, count: number, at: number): Float32Array<ArrayBuffer> {
+function part(values: Float32Array<ArrayBuffer>, count: number, at: number): Float32Array<ArrayBuffer> {
   const size = values.length / count;
   return values.subarray(at * size, (at + 1) * size);
 }
 
-/** Join arrays of numbers into one. */
-export function joined(parts: readonly Float32Array[]): Float32Array<ArrayBuffer> {
-  const all = new Float32Array(parts.reduce((sum, { length }) => sum + length, 0));
-  let at = 0;
-  for (const values of parts) {
-    all.set(values, at);
-    at += values.length;
-  }
-  return all;
-}
+const joined = (parts: readonly Float32Array[]): Float32Array<ArrayBuffer> => new Float32Array(bytesOf(parts).buffer);
 
 /** Largest number of values in the model's inputs of a user that are kept during a task: 64 MB as float32. */
 const KEPT_VALUES = 2 ** 24;

@@ -1,6 +1,6 @@
 /**
- * The interface of a kind of task, which the documentation calls task type. It defines what a user's examples are, how
- * to read the model's outputs, and what a training step is. It matches the Python interface in agents/core/learning.
+ * The interface of a task type. It defines what a user's examples are, how to read the model's outputs, and what a
+ * training step is. Each module in `kinds/` is one task type, as each in agents/core/learning/task_types is in Python.
  */
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Task, TaskSpec } from '../schemas/generated/protocol';
@@ -48,32 +48,32 @@ export interface Shard {
   batches(chosen: readonly number[], task: Task, spec: TaskSpec): Iterable<Batch>;
 }
 
-/** A kind of task, opened for one model. */
-export interface TaskKind {
+/** A task type, opened for one model. */
+export interface TaskType {
   /** Examples to predict at a time, so that their outputs need little memory. */
   readonly predictBatchSize: number;
-  /** Read a user's examples. Throws CheckError if the shard is damaged or of another kind. */
+  /** Read a user's examples. Throws CheckError if the shard is damaged or for another task type. */
   decode(shard: Uint8Array<ArrayBuffer>): Shard;
   /** Return the predicted class of each of `count` examples. */
   predictions(outputs: Float32Array, count: number): number[];
 }
 
-/** Each module in `kinds/` exports this function as `openKind`. It throws CheckError for a model of another kind. */
-export type OpenKind = (model: Manifest['model']) => TaskKind;
+/** Each module in `kinds/` exports this function as `openKind`. It throws CheckError for another task type's model. */
+export type OpenKind = (model: Manifest['model']) => TaskType;
 
-/** The client does not know this kind of task. */
-export class TaskKindError extends Error {
-  override readonly name = 'TaskKindError';
+/** The client does not know this task type. */
+export class TaskTypeError extends Error {
+  override readonly name = 'TaskTypeError';
   readonly code = 'task_kind_unknown';
 }
 
 const MODULES = import.meta.glob<OpenKind>('./kinds/*.ts', { eager: true, import: 'openKind' });
-const KINDS = new Map(Object.entries(MODULES).map(([path, open]) => [moduleName(path), open]));
+const TASK_TYPES = new Map(Object.entries(MODULES).map(([path, open]) => [moduleName(path), open]));
 
-/** Return the kind that a spec names. Throws TaskKindError if `kinds/` has no such module. */
-export function kindOf({ kind: name }: Pick<TaskSpec, 'kind'>): OpenKind {
-  const open = KINDS.get(name);
+/** Return the task type that a spec names. Throws TaskTypeError if `kinds/` has no such module. */
+export function taskTypeOf({ kind: name }: Pick<TaskSpec, 'kind'>): OpenKind {
+  const open = TASK_TYPES.get(name);
   if (open !== undefined) return open;
-  const known = [...KINDS.keys()].sort().join(', ');
-  throw new TaskKindError(`unknown kind of task ${JSON.stringify(name)}; available: ${known}. Reload the page.`);
+  const known = [...TASK_TYPES.keys()].sort().join(', ');
+  throw new TaskTypeError(`unknown kind of task ${JSON.stringify(name)}; available: ${known}. Reload the page.`);
 }

@@ -10,6 +10,9 @@ import type { Ref } from '../schemas/generated/protocol';
 /** Parse a manifest. Throws CheckError if it is malformed or not of version 1. */
 export const parseManifest = (body: string | Uint8Array): Manifest => parseJson(body, Manifest, 'manifest');
 
+/** Return the number of values in a tensor of this shape. */
+export const sizeOf = (shape: readonly number[]): number => shape.reduce((product, extent) => product * extent, 1);
+
 /** Return height and width in pixels. The size of square images is one number. */
 export const sidesOf = (size: ImageSpec['image_size']): readonly [height: number, width: number] =>
   typeof size === 'number' ? [size, size] : size;

@@ -9,7 +9,7 @@ import { choose, type EngineChoice, type Engines } from './choice';
 import { encodeUpdate, withState } from './encoding';
 import { type Engine, type EngineMaker, type EngineOptions, messageOf } from './engine';
 import { FrozenLayers, nameLayers } from './features';
-import { kindOf, type TaskKind } from './kind';
+import { type TaskType, taskTypeOf } from './kind';
 import { filesOf, forwardBatch, offered, parseManifest, whyTooLarge } from './manifest';
 import { bestGuesses, type OwnExamples, withoutExampleData } from './own_examples';
 import { formatSpeed, whyCpuIsFaster } from './speed';
@@ -139,9 +139,9 @@ export class TaskRunner {
     let ready = started;
     this.objects.need('task', [task.spec, ...ownObjects(task)]);
     const round = await this.#rounds.get(task.spec);
-    const { spec, manifest, kind, base, control, personal } = round;
+    const { spec, manifest, taskType, base, control, personal } = round;
     const own = this.#ownFor(task);
-    const shard = kind.decode(own === null ? await this.objects.get(task.shard) : own.shard);
+    const shard = taskType.decode(own === null ? await this.objects.get(task.shard) : own.shard);
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
     const trainedTask = own === null ? task : { ...task, labels: own.labels };
@@ -167,7 +167,7 @@ export class TaskRunner {
       const isOver = (): boolean => performance.now() - started >= 1000 * (spec.time_limit_s ?? Infinity);
       const atOnce = forwardBatch(manifest);
       const inputs = { task: trainedTask, spec, shard, base, state, control, personal, layers, atOnce };
-      return runTask(inputs, kind, engine, onProgress, isOver);
+      return runTask(inputs, taskType, engine, onProgress, isOver);
     });
     const allMetrics = { ...result.metrics, fetch_s: (ready - started) / 1000 };
     const metrics = own === null ? allMetrics : withoutExampleData(allMetrics, task);
@@ -202,8 +202,8 @@ export class TaskRunner {
   async #guess({ id, spec, shard: bytes }: GuessCommand): Promise<void> {
     try {
       const round = await this.#rounds.get(spec);
-      const { kind, base, manifest } = round;
-      const shard = kind.decode(bytes);
+      const { taskType, base, manifest } = round;
+      const shard = taskType.decode(bytes);
       const outputs = await this.#withEngine(round, this.#ownResults, async (engine, layers) => {
         await engine.begin(base, round.spec.learning_rate);
         return engine.predict(await (layers ?? engine).features(shard.inputs(), shard.count), shard.count);
@@ -320,7 +320,7 @@ function yieldToEvents(): Promise<void> {
 interface RoundInputs {
   readonly spec: TaskSpec;
   readonly manifest: Manifest;
-  readonly kind: TaskKind;
+  readonly taskType: TaskType;
   readonly base: Float32Array;
   /** The server's control variate, or null for zeros. */
   readonly control: Float32Array | null;
@@ -356,7 +356,7 @@ class Rounds {
   async #fetch(ref: Ref): Promise<RoundInputs> {
     const { objects } = this;
     const spec = parseJson(await objects.get(ref), TaskSpec, 'spec');
-    const openKind = kindOf(spec);
+    const openKind = taskTypeOf(spec);
     const manifest = parseManifest(await objects.get(spec.artifacts));
     await this.check(spec, manifest);
     objects.need('round', [spec.artifacts, spec.base_model, ...(spec.control === null ? [] : [spec.control])]);
@@ -367,6 +367,6 @@ class Rounds {
         ? null
         : readVector(await objects.get(spec.control), base.length, "the server's control variate");
     const personal = personalRanges(manifest.trainable, spec.personal);
-    return { spec, manifest, kind: openKind(manifest.model), base, control, personal };
+    return { spec, manifest, taskType: openKind(manifest.model), base, control, personal };
   }
 }

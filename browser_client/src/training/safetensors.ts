@@ -1,5 +1,7 @@
 /** Reads and writes shards. A shard is a safetensors file with the examples of one user in a single tensor. */
+import { bytesOf } from '../schemas/bytes';
 import { CheckError, integer, list, literal, pair, parseJson, record } from '../schemas/checks';
+import { sizeOf } from './manifest';
 
 /** Images [count, height, width, channels], row-major. */
 export interface Images {
@@ -16,6 +18,10 @@ export function sliceImages(images: Images, start: number, end: number): Images 
   return { ...images, count: end - start, data: images.data.subarray(start * size, end * size) };
 }
 
+/** Return image `index` [height, width, channels] without copying it. */
+export const imageAt = (images: Images, index: number): Uint8Array<ArrayBuffer> =>
+  sliceImages(images, index, index + 1).data;
+
 /** Numbers [count, size], row-major. */
 export interface Rows<Data> {
   readonly count: number;
@@ -25,6 +31,7 @@ export interface Rows<Data> {
 
 /** Bytes per value of each data type. */
 const BYTES = { U8: 1, F32: 4, I32: 4 } as const;
+type DataType = keyof typeof BYTES;
 
 /**
  * Read the images of a shard. Like `readVectors` and `readTokens`, it throws CheckError if the file is damaged or lacks
@@ -48,19 +55,11 @@ export const writeVectors = ({ count, size, data }: Rows<Float32Array>): Uint8Ar
 export const writeTokens = ({ count, size, data }: Rows<Int32Array>): Uint8Array<ArrayBuffer> =>
   writeTensor('tokens', 'I32', [count, size], data);
 
-/** Return a safetensors file with one tensor. The values must be little-endian, as on all current devices. */
-function writeTensor(
-  name: string,
-  dtype: keyof typeof BYTES,
-  shape: readonly number[],
-  { buffer, byteOffset, byteLength }: ArrayBufferView,
-): Uint8Array<ArrayBuffer> {
-  const header = new TextEncoder().encode(JSON.stringify({ [name]: { dtype, shape, data_offsets: [0, byteLength] } }));
-  const file = new Uint8Array(8 + header.length + byteLength);
-  new DataView(file.buffer).setBigUint64(0, BigInt(header.length), true);
-  file.set(header, 8);
-  file.set(new Uint8Array(buffer, byteOffset, byteLength), 8 + header.length);
-  return file;
+/** Return a safetensors file with one tensor. */
+function writeTensor(name: string, dtype: DataType, shape: number[], data: ArrayBufferView): Uint8Array<ArrayBuffer> {
+  const entry = { dtype, shape, data_offsets: [0, data.byteLength] };
+  const header = new TextEncoder().encode(JSON.stringify({ [name]: entry }));
+  return bytesOf([BigUint64Array.of(BigInt(header.length)), header, data]);
 }
 
 /** Read the vectors of a shard. */
@@ -79,7 +78,7 @@ export function readTokens(file: Uint8Array<ArrayBuffer>): Rows<Int32Array<Array
 function readTensor(
   file: Uint8Array<ArrayBuffer>,
   name: string,
-  dtype: keyof typeof BYTES,
+  dtype: DataType,
   axes: number,
 ): { readonly shape: readonly number[]; readonly data: Uint8Array<ArrayBuffer> } {
   const view = new DataView(file.buffer, file.byteOffset, file.byteLength);
@@ -94,14 +93,8 @@ function readTensor(
   const { shape, data_offsets } = header[name]!;
   const [start, end] = data_offsets;
   const data = file.slice(8 + headerBytes + start, 8 + headerBytes + end);
-  if (data.length !== shape.reduce((product, extent) => product * extent, BYTES[dtype])) {
+  if (data.length !== sizeOf(shape) * BYTES[dtype]) {
     throw new CheckError(`shard: ${data.length} bytes for ${name} of shape [${shape.join(', ')}]`);
   }
   return { shape, data };
-}
-
-/** Return image `index` [height, width, channels] without copying it. */
-export function imageAt(images: Images, index: number): Uint8Array<ArrayBuffer> {
-  const size = images.height * images.width * images.channels;
-  return images.data.subarray(index * size, (index + 1) * size);
 }

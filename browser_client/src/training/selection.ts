@@ -7,7 +7,11 @@ import type { Batch } from './kind';
  * Return the indices of the examples to train on, in ascending order. If `select` is `all`, these are all examples with
  * a label, otherwise only those whose prediction differs from their label.
  */
-export function choose(predictions: readonly number[], labels: Task['labels'], select: TaskSpec['select']): number[] {
+export function selectExamples(
+  predictions: readonly number[],
+  labels: Task['labels'],
+  select: TaskSpec['select'],
+): number[] {
   return labels.flatMap((label, at) => (label !== null && (select === 'all' || label !== predictions[at]) ? [at] : []));
 }
 
@@ -22,13 +26,14 @@ export function shuffledBatches(chosen: readonly number[], size: number, seed: n
 }
 
 /**
- * Return steps on the chosen examples without augmentation. `targets` returns the targets of the example at an index.
+ * Return steps on the chosen examples without augmentation. `targets` returns the targets of the example at an index,
+ * by default its label.
  */
 export function* plainBatches(
   chosen: readonly number[],
   task: Task,
   spec: TaskSpec,
-  targets: (index: number) => readonly number[],
+  targets = (index: number): readonly number[] => [task.labels[index]!],
 ): Iterable<Batch> {
   for (const indices of shuffledBatches(chosen, spec.batch_size ?? 1, task.seed)) {
     yield { indices, generatedInputs: new Float32Array(), generatedCount: 0, targets: indices.flatMap(targets) };

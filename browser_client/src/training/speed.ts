@@ -1,11 +1,13 @@
 /**
  * Measures how fast onnxruntime-web is on this device, with matrix products, which take most of the time in training.
  */
+import { fromBase64 } from '../schemas/bytes';
 import { EngineError } from './engine';
 
 /** The members of onnxruntime-web that are used. Each of its versions declares its own types. */
-interface Runtime {
+export interface Runtime {
   readonly Tensor: new (type: 'float32', data: Float32Array, shape: readonly number[]) => object;
+  readonly InferenceSession: { create(model: Uint8Array, options: object): Promise<Session> };
 }
 
 interface Session {
@@ -36,6 +38,8 @@ export function formatSpeed(speed: number): string {
   return `${Number(speed.toPrecision(2))} GFLOP/s`;
 }
 
+export const threadCount = (threads: number): string => (threads === 1 ? '1 thread' : `${threads} threads`);
+
 /** Return why the CPU is the better choice, or null if it is not. */
 export function whyCpuIsFaster({ speed, cpuSpeed }: Speed): string | null {
   if (cpuSpeed === null || cpuSpeed <= speed) return null;
@@ -43,17 +47,13 @@ export function whyCpuIsFaster({ speed, cpuSpeed }: Speed): string | null {
 }
 
 /**
- * Return the GFLOP/s of a session, measured over a tenth of a second. `open` creates the session from a model. Throws
- * EngineError if the results are wrong, or if a GPU takes longer than half a second.
+ * Return the GFLOP/s of the CPU or the GPU, measured over a tenth of a second. Throws EngineError if the results are
+ * wrong, or if a GPU takes longer than half a second.
  */
-export async function measureGflops(
-  ort: Runtime,
-  open: (model: Uint8Array) => Promise<Session>,
-  device: 'cpu' | 'gpu' = 'cpu',
-): Promise<number> {
-  const session = await open(Uint8Array.from(atob(PRODUCTS), (letter) => letter.charCodeAt(0)));
+export async function measureGflops(ort: Runtime, provider: 'wasm' | 'webgpu'): Promise<number> {
+  const session = await ort.InferenceSession.create(fromBase64(PRODUCTS), { executionProviders: [provider] });
   try {
-    return await (device === 'gpu' ? Promise.race([measure(ort, session), rejectLate()]) : measure(ort, session));
+    return await (provider === 'webgpu' ? Promise.race([measure(ort, session), rejectLate()]) : measure(ort, session));
   } finally {
     // Do not wait for the release: a device that hangs never responds.
     session.release().catch(() => undefined);

@@ -5,8 +5,8 @@
 import type * as Ort from 'onnxruntime-web';
 import { WEIGHTS_FILE } from '../schemas/generated/constants';
 import type { Manifest, StepSpec } from '../schemas/generated/manifest';
-import { type Engine, EngineError, type EngineFiles, messageOf } from './engine';
-import { forwardBatch, inputShape } from './manifest';
+import { checkBase, type Engine, EngineError, type EngineFiles, fileOf, messageOf, runInParts } from './engine';
+import { inputShape, sizeOf } from './manifest';
 
 /** Results that stay in GPU memory until the next step. artifacts/graph_names.py describes all inputs and outputs. */
 const KEPT_ON_GPU = { new_parameters: 'gpu-buffer', new_state: 'gpu-buffer' } as const;
@@ -39,9 +39,7 @@ export async function openStepEngine(
     externalData: weights === undefined ? [] : [{ path: WEIGHTS_FILE, data: weights }],
   };
   const open = (role: string, more: Ort.InferenceSession.SessionOptions = {}): Promise<Ort.InferenceSession> => {
-    const file = files.get(role);
-    if (file === undefined) throw new EngineError(`the file for ${role} is missing`);
-    return ort.InferenceSession.create(file, { ...options, ...more }).catch((error: unknown) => {
+    return ort.InferenceSession.create(fileOf(files, role), { ...options, ...more }).catch((error: unknown) => {
       throw new EngineError(`onnxruntime-web cannot open ${role}: ${messageOf(error)}`);
     });
   };
@@ -82,9 +80,7 @@ class StepEngine implements Engine {
 
   async begin(base: Float32Array, learningRate: number): Promise<void> {
     const count = this.manifest.trainable_count;
-    if (base.length !== count) {
-      throw new EngineError(`the base model has ${base.length} parameters, the artifacts train ${count}`);
-    }
+    checkBase(base, this.manifest);
     const rate = Math.fround(learningRate);
     if (!(rate > 0 && rate < Infinity)) {
       throw new EngineError(`the learning rate ${learningRate} is not a positive finite number`);
@@ -104,14 +100,14 @@ class StepEngine implements Engine {
     const { prefix } = this.sessions;
     if (prefix === null) return inputs;
     const shape = inputShape(this.manifest.model);
-    return this.#runInParts(inputs, count, this.spec.features, (part, examples) =>
+    return runInParts(this.manifest, inputs, count, this.spec.features, (part, examples) =>
       this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features'),
     );
   }
 
   async predict(features: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array> {
     const { parameters } = this.#currentFeeds();
-    return this.#runInParts(features, count, this.spec.outputs, (part, examples) => {
+    return runInParts(this.manifest, features, count, this.spec.outputs, (part, examples) => {
       const tensor = this.#tensor(part, [examples, ...this.spec.features]);
       return this.#run(this.sessions.predict, { features: tensor, parameters: parameters! }, 'outputs');
     });
@@ -169,25 +165,6 @@ class StepEngine implements Engine {
     return (await this.#orDeviceLost(session.run(feeds, [wanted])))[wanted]!.data as Float32Array;
   }
 
-  /**
-   * Apply `run` to as many examples at a time as fit in memory, and join the results. `shape` is that of one example's
-   * result.
-   */
-  async #runInParts(
-    values: Float32Array<ArrayBuffer>,
-    count: number,
-    shape: readonly number[],
-    run: (part: Float32Array, examples: number) => Promise<Float32Array>,
-  ): Promise<Float32Array<ArrayBuffer>> {
-    const all = new Float32Array(count * sizeOf(shape));
-    const [size, batch] = [values.length / count, forwardBatch(this.manifest)];
-    for (let at = 0; at < count; at += batch) {
-      const examples = Math.min(batch, count - at);
-      all.set(await run(values.subarray(at * size, (at + examples) * size), examples), at * sizeOf(shape));
-    }
-    return all;
-  }
-
   /** Wait for work on the device. Throws EngineError if it fails or the GPU is lost. */
   #orDeviceLost<T>(work: Promise<T>): Promise<T> {
     const failed = (error: unknown): never => {
@@ -195,10 +172,6 @@ class StepEngine implements Engine {
     };
     return Promise.race([work, this.#deviceLost]).catch(failed);
   }
-}
-
-function sizeOf(shape: readonly number[]): number {
-  return shape.reduce((product, extent) => product * extent, 1);
 }
 
 /**

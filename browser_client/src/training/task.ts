@@ -4,14 +4,14 @@ import { MAX_LOSSES } from '../schemas/generated/constants';
 import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
 import { Features, type FrozenLayers, TrainingSteps } from './features';
-import type { Shard, TaskKind } from './kind';
+import type { Shard, TaskType } from './kind';
 import { CorrectedSteps, correctsSteps } from './local_steps';
-import { choose } from './selection';
+import { selectExamples } from './selection';
 import { difference, newState, type Range, replaceRanges } from './user_state';
 
 /**
- * Progress of a task. `loss` is the loss of the latest step, and `share` the completed part of the training. An image
- * is one example, whatever the kind of task. `mismatched_images` counts the misclassified ones.
+ * Progress of a task. `loss` is the loss of the latest step, and `share` the completed part of the training. The fields
+ * with `images` count examples of any type, and `mismatched_images` counts the misclassified ones.
  */
 export interface TaskProgress {
   readonly phase: 'predict' | 'train';
@@ -62,13 +62,13 @@ export const REPORT_MS = 1_000;
 export type OnProgress = (progress: TaskProgress, predictions: readonly number[]) => Promise<void> | void;
 
 /**
- * Predict all examples. Then train for the task's epochs on those that the spec selects. `kind` is the task type.
+ * Predict all examples. Then train for the task's epochs on those that the spec selects.
  * `isOver` is called after each step. If it returns true, the result is what has been trained so far. Throws CheckError
  * if the numbers of examples and labels differ.
  */
 export async function runTask(
   inputs: TaskInputs,
-  kind: TaskKind,
+  taskType: TaskType,
   engine: Engine,
   onProgress: OnProgress,
   isOver: () => boolean = () => false,
@@ -98,19 +98,19 @@ export async function runTask(
   const reportIfLate = async (): Promise<void> => {
     if (performance.now() - reported >= REPORT_MS) await report();
   };
-  const atOnce = Math.min(kind.predictBatchSize, inputs.atOnce ?? Infinity);
+  const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
   const shardFeatures = new Features(engine, inputs.layers ?? null, shard, atOnce, reportIfLate, inputs.keptValues);
   for (let at = 0; at < shard.count; at += atOnce) {
     await reportIfLate();
     const end = Math.min(shard.count, at + atOnce);
     const outputs = await engine.predict(await shardFeatures.compute(at, end), end - at);
-    const classes = kind.predictions(outputs, end - at);
+    const classes = taskType.predictions(outputs, end - at);
     predictions.push(...classes);
-    const { length } = choose(classes, task.labels.slice(at, end), 'mismatched');
+    const { length } = selectExamples(classes, task.labels.slice(at, end), 'mismatched');
     progress = { ...progress, images_seen: end, mismatched_images: progress.mismatched_images + length };
   }
   const mismatched = progress.mismatched_images;
-  const chosen = choose(predictions, task.labels, spec.select);
+  const chosen = selectExamples(predictions, task.labels, spec.select);
   const predicted = performance.now();
   await report();
   progress = { ...progress, phase: 'train' };

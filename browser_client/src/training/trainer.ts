@@ -30,6 +30,20 @@ export type TrainerCommand =
   /** Predict the classes of the examples in a shard with the model of a round. The answer has the same `id`. */
   | { readonly type: 'guess'; readonly id: number; readonly spec: Ref; readonly shard: Uint8Array<ArrayBuffer> };
 
+/** What the dashboard shows of a task whose data are loaded. */
+export interface TaskContents {
+  readonly exhibit: Exhibit;
+  /** The model's `tokenizer.json`, if it has one. */
+  readonly tokenizer: Ref | null;
+  readonly classes: readonly string[];
+  /** Whether the task trains on all labelled examples, or only on the misclassified ones. */
+  readonly select: TaskSpec['select'];
+  /** The task type. */
+  readonly kind: string;
+  /** True if the task trains on the person's own examples. The gateway then receives neither losses nor predictions. */
+  readonly own: boolean;
+}
+
 export type TrainerEvent =
   /** The engine and why it was chosen. Sent at the start, after measuring, and when an engine has opened a model. */
   | { readonly type: 'ready'; readonly engine: string; readonly reason: string }
@@ -46,19 +60,7 @@ export type TrainerEvent =
   /** No engine can train in this browser. */
   | { readonly type: 'unable'; readonly reason: string }
   | { readonly type: 'download'; readonly ref: Ref; readonly loaded: number }
-  | {
-      readonly type: 'started';
-      readonly lease: string;
-      /** The task's examples, in the form in which the page shows them. */
-      readonly exhibit: Exhibit;
-      readonly tokenizer: Ref | null;
-      readonly classes: readonly string[];
-      readonly select: TaskSpec['select'];
-      /** The task type. */
-      readonly kind: string;
-      /** True if the examples are the person's own examples, which are not reported to the gateway. */
-      readonly own: boolean;
-    }
+  | ({ readonly type: 'started'; readonly lease: string } & TaskContents)
   /** The most probable classes of each example, the best first. */
   | { readonly type: 'guessed'; readonly id: number; readonly guesses: readonly (readonly Guess[])[] }
   /** The classes could not be predicted. */

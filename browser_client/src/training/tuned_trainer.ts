@@ -2,7 +2,7 @@
  * A trainer with the fastest number of threads. onnxruntime-web sets its threads once for each worker, so each number
  * is measured with its own trainer, and the best trainer stays.
  */
-import { formatSpeed } from './speed';
+import { formatSpeed, threadCount } from './speed';
 import type { Trainer, TrainerCommand, TrainerEvent, TrainerSettings } from './trainer';
 
 /** Milliseconds to measure all thread counts after the first, so that the tab can join within a second. */
@@ -114,5 +114,5 @@ export class TunedTrainer implements Trainer {
 }
 
 function describe({ threads, speed }: MeasuredThreads): string {
-  return `${threads === 1 ? '1 thread' : `${threads} threads`}: ${formatSpeed(speed)}`;
+  return `${threadCount(threads)}: ${formatSpeed(speed)}`;
 }

@@ -6,6 +6,7 @@
 import { CheckError } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
 import type { TaskSpec } from '../schemas/generated/protocol';
+import { sizeOf } from './manifest';
 
 /** Positions of some parameters, as the first one and the one after the last. */
 export type Range = readonly [start: number, end: number];
@@ -14,7 +15,7 @@ export type Range = readonly [start: number, end: number];
 export function personalRanges(tensors: Manifest['trainable'], names: TaskSpec['personal']): readonly Range[] {
   return tensors
     .filter(({ name }) => names.some((start) => name.startsWith(start)))
-    .map(({ offset, shape }) => [offset, offset + shape.reduce((product, extent) => product * extent, 1)]);
+    .map(({ offset, shape }) => [offset, offset + sizeOf(shape)]);
 }
 
 /** Read the first `count` float32 values of an object, whose name is `where`. Throws CheckError if it has fewer. */

@@ -11,10 +11,8 @@ const progress = {
   share: 0.5,
 } as const;
 const task = {
-  exhibit: { type: 'texts', texts: [] },
+  contents: { exhibit: { type: 'texts', texts: [] }, select: 'mismatched', kind: 'text-classification' },
   progress,
-  select: 'mismatched',
-  kind: null,
 } as unknown as ActiveTask;
 const view = { running: true, current: task, download: null, connection: 'open', speedReason: 'fast' } as ClientView;
 

@@ -17,7 +17,7 @@ import {
 } from '../../src/dashboard/format';
 import { aligned, tickTime } from '../../src/dashboard/parts/charts';
 import { countsOf, gridFor } from '../../src/dashboard/parts/user_grid';
-import { type ClientView, foldProgress, newRunView, type RunView } from '../../src/runs/run_view';
+import { foldProgress, newRunView, type RunClient, type RunView } from '../../src/runs/run_view';
 import { differences, flatten, processedLabel, type RunStart, settingsOf } from '../../src/runs/settings_table';
 import type { Ref } from '../../src/schemas/generated/protocol';
 import { foldStored, type StoredEvent } from '../runs/views';
@@ -68,7 +68,7 @@ test('a client works on a task until its update arrives, and the settings decide
   round.tasks.set(user, task);
   const seen = { images_seen: 100, mismatched_images: 10, trained_images: 70, loss: null };
   const progress = { run: view.run, round: round.round, user, client: 'tab-1', phase: 'train', ...seen };
-  const client: ClientView = { ...[...view.clients.values()][0]!, client: 'tab-1', progress };
+  const client: RunClient = { ...[...view.clients.values()][0]!, client: 'tab-1', progress };
   view.clients.set('tab-1', client);
   const share = (training: object, kind = {}): number =>
     userCells(view, round, startWith({ training, ...kind })).find((cell) => cell.user === user)!.share;

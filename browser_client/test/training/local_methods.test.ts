@@ -2,12 +2,12 @@ import { describe, expect, test } from 'vitest';
 import { parseJson } from '../../src/schemas/checks';
 import { type Task, TaskSpec } from '../../src/schemas/generated/protocol';
 import type { Engine } from '../../src/training/engine';
-import { kindOf } from '../../src/training/kind';
+import { taskTypeOf } from '../../src/training/kind';
 import { runTask, type TaskInputs, type TaskProgress } from '../../src/training/task';
 import { shardWith, vectors } from '../vectors';
 
 const SPEC = parseJson(JSON.stringify(vectors<{ spec: unknown }>('protocol').spec), TaskSpec, 'spec');
-const KIND = kindOf({ kind: 'vectors' })({ values: 1, classes: ['a', 'b'] });
+const KIND = taskTypeOf({ kind: 'vectors' })({ values: 1, classes: ['a', 'b'] });
 const BASE = Float32Array.of(1, 2, 4);
 const RATE = 0.5;
 

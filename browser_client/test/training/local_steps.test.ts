@@ -3,7 +3,7 @@ import { parseJson } from '../../src/schemas/checks';
 import type { Manifest } from '../../src/schemas/generated/manifest';
 import { type Task, TaskSpec } from '../../src/schemas/generated/protocol';
 import type { Engine } from '../../src/training/engine';
-import { kindOf } from '../../src/training/kind';
+import { taskTypeOf } from '../../src/training/kind';
 import { runTask } from '../../src/training/task';
 import { personalRanges } from '../../src/training/user_state';
 import { bytes, floats, vectors } from '../vectors';
@@ -60,7 +60,7 @@ const base64 = (values: Float32Array | null): string | null =>
 describe('the methods of clients compute the same bits as in Python', () => {
   test.each(vectors<Case[]>('local_steps'))('$name', async (example) => {
     const spec = parseJson(JSON.stringify(example.spec), TaskSpec, 'spec');
-    const kind = kindOf(spec)(example.model);
+    const kind = taskTypeOf(spec)(example.model);
     const ref = { size: 1, sha256: 'a'.repeat(64) };
     const task: Task = { run: 'r', round: 1, user: 'u', shard: ref, spec: ref, state: null, ...example.task };
     const engine = new EngineWithTargets(floats(example.targets));

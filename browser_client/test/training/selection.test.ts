@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
-import { argmax, choose, predictBatchSize, shuffledBatches } from '../../src/training/selection';
+import { argmax, predictBatchSize, selectExamples, shuffledBatches } from '../../src/training/selection';
 
 describe('the examples to train on', () => {
   test('are the misclassified ones, or all that have a label, in their order', () => {
-    expect(choose([1, 1, 1], [0, 1, null], 'mismatched')).toEqual([0]);
-    expect(choose([1, 1, 1], [2, null, 0], 'mismatched')).toEqual([0, 2]);
-    expect(choose([1, 1, 1], [0, 1, null], 'all')).toEqual([0, 1]);
+    expect(selectExamples([1, 1, 1], [0, 1, null], 'mismatched')).toEqual([0]);
+    expect(selectExamples([1, 1, 1], [2, null, 0], 'mismatched')).toEqual([0, 2]);
+    expect(selectExamples([1, 1, 1], [0, 1, null], 'all')).toEqual([0, 1]);
   });
 
   test('are divided into batches, in an order that depends on the seed', () => {

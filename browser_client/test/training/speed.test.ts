@@ -9,9 +9,9 @@ class Tensor {
   ) {}
 }
 
-const sessionWith = (run: () => Promise<Record<string, { data: unknown }>>) => async () => ({
-  run,
-  release: async () => undefined,
+const runtimeWith = (run: () => Promise<Record<string, { data: unknown }>>) => ({
+  Tensor,
+  InferenceSession: { create: async () => ({ run, release: async () => undefined }) },
 });
 
 test('the model is the same as in native clients', () => {
@@ -19,13 +19,13 @@ test('the model is the same as in native clients', () => {
 });
 
 test('a device with wrong results is rejected', async () => {
-  const wrong = sessionWith(async () => ({ y: new Tensor('float32', Float32Array.of(1, 0.5)) }));
-  await expect(measureGflops({ Tensor }, wrong)).rejects.toThrow('it returns wrong matrix products');
+  const wrong = runtimeWith(async () => ({ y: new Tensor('float32', Float32Array.of(1, 0.5)) }));
+  await expect(measureGflops(wrong, 'wasm')).rejects.toThrow('it returns wrong matrix products');
 });
 
 test('a GPU that never responds is rejected', async () => {
-  const stuck = sessionWith(() => new Promise(() => undefined));
-  await expect(measureGflops({ Tensor }, stuck, 'gpu')).rejects.toThrow('it takes too long');
+  const stuck = runtimeWith(() => new Promise(() => undefined));
+  await expect(measureGflops(stuck, 'webgpu')).rejects.toThrow('it takes too long');
 });
 
 test('a speed is shown with two significant digits', () => {

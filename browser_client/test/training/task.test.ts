@@ -3,7 +3,7 @@ import { parseJson } from '../../src/schemas/checks';
 import { type Task, TaskSpec } from '../../src/schemas/generated/protocol';
 import { augment } from '../../src/training/augment';
 import type { Engine } from '../../src/training/engine';
-import { kindOf } from '../../src/training/kind';
+import { taskTypeOf } from '../../src/training/kind';
 import { pixelTable, toPixelValues } from '../../src/training/kinds/image_classification';
 import type { Images } from '../../src/training/safetensors';
 import { REPORT_MS, runTask, type TaskInputs, type TaskProgress } from '../../src/training/task';
@@ -11,7 +11,7 @@ import { shardOf, vectors } from '../vectors';
 
 const SPEC = parseJson(JSON.stringify(vectors<{ spec: unknown }>('protocol').spec), TaskSpec, 'spec');
 const TABLE = pixelTable([0.5], [0.5]);
-const KIND = kindOf({ kind: 'image-classification' })({
+const KIND = taskTypeOf({ kind: 'image-classification' })({
   image_size: 6,
   channels: 1,
   classes: ['a', 'b', 'c'],

@@ -4,7 +4,7 @@ import { parseJson } from '../../src/schemas/checks';
 import type { Manifest } from '../../src/schemas/generated/manifest';
 import { type Task, TaskSpec } from '../../src/schemas/generated/protocol';
 import type { Engine } from '../../src/training/engine';
-import { kindOf } from '../../src/training/kind';
+import { taskTypeOf } from '../../src/training/kind';
 import { runTask, type TaskProgress } from '../../src/training/task';
 import { bytes, floats, vectors } from '../vectors';
 
@@ -54,7 +54,7 @@ class RecordingEngine implements Engine {
 describe('a task has the same steps as in Python', () => {
   test.each(vectors<Case[]>('tasks'))('$name', async (example) => {
     const spec = parseJson(JSON.stringify(example.spec), TaskSpec, 'spec');
-    const kind = kindOf(spec)(example.model);
+    const kind = taskTypeOf(spec)(example.model);
     const ref = { size: 1, sha256: 'a'.repeat(64) };
     const task: Task = {
       run: 'r',

@@ -1,10 +1,11 @@
 /** Show what the gateway has understood of uploaded data: label, classes, columns, examples, and what was left out. */
 import type { ComponentChildren, JSX } from 'preact';
+import { fromBase64 } from '../../schemas/bytes';
 import type { DataSummary } from '../../schemas/generated/uploads';
 import { sidesOf } from '../../training/manifest';
 import { NONE, quantity } from '../format';
-import { ImageCanvas } from '../parts/gallery';
 import { Card, ExternalText, Metric } from '../parts/elements';
+import { ImageCanvas } from '../parts/gallery';
 
 /** Classes with a row of their own at first. More would push the rest of the page out of sight. */
 const CLASSES_SHOWN = 12;
@@ -141,9 +142,8 @@ export function Examples({ summary }: { summary: DataSummary }): JSX.Element | n
     );
   }
   const { size, channels, pixels } = images;
-  const data = Uint8Array.from(atob(pixels), (character) => character.charCodeAt(0));
   const [height, width] = sidesOf(size);
-  const decoded = { count: labels.length, height, width, channels, data };
+  const decoded = { count: labels.length, height, width, channels, data: fromBase64(pixels) };
   return (
     <Card title="Example images" id="examples" class="whole">
       <ol class="gallery">

@@ -7,7 +7,7 @@ import { BYTES, TOKENIZER } from '../../schemas/generated/constants';
 import type { ImageSpec, Manifest, TextClassifierSpec } from '../../schemas/generated/manifest';
 import type { Scaling, TableSchema } from '../../schemas/generated/tables';
 import { type Column, encodeRows, isRequired } from '../../tables/encode';
-import { encodeBytes, encoderOf, encodeTexts, textOf } from '../../texts/encode';
+import { decodeFile, encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
 import { toImages } from '../../training/image_files';
 import { resizingOf, sidesOf } from '../../training/manifest';
 import { readImages, writeImages, writeTokens, writeVectors } from '../../training/safetensors';
@@ -289,7 +289,7 @@ export function OwnTexts(props: {
 
 /** Add each line of the files as a text, and name the files that are empty. */
 async function addLines(own: OwnList<string>, files: readonly File[]): Promise<void> {
-  const read = files.map(async (file) => textOf(new Uint8Array(await file.arrayBuffer())).split(/\r?\n/));
+  const read = files.map(async (file) => decodeFile(new Uint8Array(await file.arrayBuffer())).split(/\r?\n/));
   const texts = (await Promise.all(read)).map((lines) => lines.map((line) => line.trim()).filter(Boolean));
   const empty = files.filter((_, at) => texts[at]!.length === 0).map((file) => file.name);
   await own.add(

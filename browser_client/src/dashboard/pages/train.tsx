@@ -73,7 +73,7 @@ export function TrainPage(): JSX.Element {
         {participation === null || participation.view.shown === null ? (
           <BeforeFirstTask participation={participation} isIdle={isIdle} />
         ) : (
-          <Task view={participation.view} held={participation.view.shown} isIdle={isIdle} />
+          <TaskPanel view={participation.view} held={participation.view.shown} isIdle={isIdle} />
         )}
         <div>
           <Card title="What leaves this device">
@@ -124,14 +124,23 @@ function BeforeFirstTask(props: { participation: Participation | null; isIdle: b
 }
 
 /** Show the progress and the examples of one task in this tab. */
-export function Task({ view, held, isIdle }: { view: ClientView; held: ActiveTask; isIdle: boolean }): JSX.Element {
-  const { exhibit, progress } = held;
+export function TaskPanel({
+  view,
+  held,
+  isIdle,
+}: {
+  view: ClientView;
+  held: ActiveTask;
+  isIdle: boolean;
+}): JSX.Element {
+  const { progress } = held;
+  const { exhibit, tokenizer, classes, select, kind, own } = held.contents!;
   const share = held.stage === 'uploading' ? 1 : (progress?.share ?? 0);
   const total = view.uploads.reduce((sum, upload) => sum + upload.size, 0);
   const sent = view.uploads.reduce((sum, upload) => sum + upload.acknowledged, 0);
-  const labels = held.own ? [] : held.task.labels;
+  const labels = own ? [] : held.task.labels;
   return (
-    <Card title={held.own ? 'Your own examples' : `${held.task.user}, round ${held.task.round}`} id="client">
+    <Card title={own ? 'Your own examples' : `${held.task.user}, round ${held.task.round}`} id="client">
       <p class="phase">{describeClient(view, isIdle)}</p>
       <Bar label="Progress of the task" share={share} />
       <dl class="figures small">
@@ -143,22 +152,20 @@ export function Task({ view, held, isIdle }: { view: ClientView; held: ActiveTas
           label={total === 0 ? 'no upload' : `of ${byteSize(total)} uploaded`}
         />
       </dl>
-      {exhibit !== null && (
-        <Gallery
-          run={held.task.run}
-          exhibit={exhibit}
-          tokenizer={held.tokenizer}
-          classes={held.classes}
-          labels={labels}
-          predictions={held.predictions}
-          hasClasses={metricOf(held.kind).hasClasses}
-        />
-      )}
+      <Gallery
+        run={held.task.run}
+        exhibit={exhibit}
+        tokenizer={tokenizer}
+        classes={classes}
+        labels={labels}
+        predictions={held.predictions}
+        hasClasses={metricOf(kind).hasClasses}
+      />
       <p class="lead">
-        {held.own
+        {own
           ? 'The tab trains on the examples that you have added. They stay in this browser.'
           : `Each example shows its label and the model's prediction. The tab trains on ${
-              held.select === 'all' ? 'all labelled examples' : 'the misclassified examples'
+              select === 'all' ? 'all labelled examples' : 'the misclassified examples'
             }.`}
       </p>
     </Card>
@@ -210,14 +217,15 @@ export function describeClient(view: ClientView, isIdle: boolean): string {
 function activityOf(task: ActiveTask | null, download: ClientView['download']): string {
   if (download !== null) return `Downloading: ${byteSize(download.loaded)} of ${byteSize(download.size)}.`;
   if (task === null) return '';
-  if (task.exhibit === null) return `Downloading the task of ${task.task.user}.`;
-  const { hasClasses } = metricOf(task.kind);
+  if (task.contents === null) return `Downloading the task of ${task.task.user}.`;
+  const { exhibit, kind, select } = task.contents;
+  const { hasClasses } = metricOf(kind);
   if (task.progress === null) return hasClasses ? 'Predicting the classes.' : 'Estimating the labels.';
   // An estimated quantity is neither right nor wrong.
   if (!hasClasses) return 'Training on all examples.';
   const { mismatched_images, images_seen } = task.progress;
-  const misclassified = `${mismatched_images} of ${images_seen} ${task.exhibit.type}`;
-  if (task.select === 'all') return `Training on all examples. The model misclassified ${misclassified}.`;
+  const misclassified = `${mismatched_images} of ${images_seen} ${exhibit.type}`;
+  if (select === 'all') return `Training on all examples. The model misclassified ${misclassified}.`;
   return `Training on the ${misclassified} that the model misclassified.`;
 }
 

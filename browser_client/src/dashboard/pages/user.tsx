@@ -6,15 +6,15 @@ import { type Entry, fullData, idsOf } from '../../runs/entry';
 import { isCounted, type RoundView, type TaskView } from '../../runs/round_view';
 import type { RunView } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
-import { computationStart, formatSeconds, median } from '../../runs/timing';
+import { formatSeconds, median, secondsWaited } from '../../runs/timing';
 import { parseJson } from '../../schemas/checks';
 import { TOKENIZER } from '../../schemas/generated/constants';
 import { UpdateSubmitted } from '../../schemas/generated/events';
 import type { Manifest } from '../../schemas/generated/manifest';
 import { Task, TaskSpec } from '../../schemas/generated/protocol';
 import { augment } from '../../training/augment';
-import { type Exhibit, kindOf } from '../../training/kind';
-import { choose } from '../../training/selection';
+import { type Exhibit, taskTypeOf } from '../../training/kind';
+import { selectExamples } from '../../training/selection';
 import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections } from '../context';
 import { ageOf, byteSize, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
 import { metricOf } from '../metric';
@@ -134,8 +134,7 @@ function eventsOf({ playback }: OpenRun, number: number, user: string): readonly
 
 function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted | null }): JSX.Element {
   const { run, task, update } = props;
-  const began = computationStart(task);
-  const waited = began === null ? null : (began - Date.parse(task.assigned_at ?? task.submitted_at!)) / 1000;
+  const waited = secondsWaited(task);
   const isSubmitted = task.submitted_at !== null;
   const own = update?.metrics.own_examples === true;
   return (
@@ -181,7 +180,7 @@ function Examples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmit
     );
   const { task, spec, exhibit } = loaded;
   const predictions = update?.metrics.predictions ?? [];
-  const trained = new Set(update === null ? [] : choose(predictions, task.labels, spec.select));
+  const trained = new Set(update === null ? [] : selectExamples(predictions, task.labels, spec.select));
   const classes = manifest!.model.classes;
   const hasCopies = spec.batch_size === null && exhibit.type === 'images' && spec.augmentations > 0;
   return (
@@ -280,7 +279,7 @@ async function load(run: OpenRun, assignment: Entry, manifest: Manifest): Promis
   const [spec, shard] = await Promise.all([run.object(task.spec), run.object(task.shard)]);
   if (spec === null || shard === null) return null;
   const parsed = parseJson(spec, TaskSpec, 'spec');
-  return { task, spec: parsed, exhibit: kindOf(parsed)(manifest.model).decode(shard).exhibit };
+  return { task, spec: parsed, exhibit: taskTypeOf(parsed)(manifest.model).decode(shard).exhibit };
 }
 
 function Training({ update }: { update: UpdateSubmitted }): JSX.Element | null {

@@ -1,6 +1,7 @@
 /** The accuracy for each user before and after the run: its distribution, and the users with the lowest accuracy. */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
+import { sleep } from '../../objects/requests';
 import type { ClassResults } from '../../runs/details';
 import type { RunView } from '../../runs/run_view';
 import { needsMeasurement, summaryOf, userResults } from '../../runs/user_results';
@@ -22,7 +23,6 @@ const ROWS: readonly (readonly [keyof Distribution & string, string])[] = [
   ['worst_tenth', 'Worst tenth'],
   ['best_tenth', 'Best tenth'],
 ];
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 0));
 
 interface Props {
   readonly run: OpenRun;
@@ -44,7 +44,7 @@ function useSummary({ run, details, isLoading }: Props): UserSummary | null {
   const { value } = useLoaded(
     key.current,
     async () => {
-      const results = await userResults(playback.entries.slice(0, playback.position), details, pause);
+      const results = await userResults(playback.entries.slice(0, playback.position), details, () => sleep(0));
       return results && summaryOf(results);
     },
     true,

@@ -2,41 +2,23 @@
 import type * as Ort from 'onnxruntime-web-training/training';
 import { ORT_TRAINING } from '../../schemas/generated/constants';
 import type { Manifest } from '../../schemas/generated/manifest';
-import { type Engine, EngineError, type EngineFiles, type EngineMaker } from '../engine';
+import { checkBase, type Engine, EngineError, type EngineFiles, type EngineMaker, fileOf, runInParts } from '../engine';
 import { withLearningRate } from '../learning_rate';
-import { forwardBatch, inputShape } from '../manifest';
-import { loadBinary, wasmLabel } from '../ort_binary';
-import { measureGflops } from '../speed';
-
-const BINARY = 'ort-training-wasm-simd-threaded';
+import { inputShape } from '../manifest';
+import { onCpu } from '../ort_binary';
 
 export const ENGINE: EngineMaker = {
   opens: ORT_TRAINING,
   preference: 0,
-  whyNot: () => Promise.resolve('WebAssembly' in globalThis ? null : 'this browser has no WebAssembly'),
-  async label({ threads }) {
-    return wasmLabel((await runtime()).env, threads);
-  },
-  async measure(options) {
-    const ort = await runtime();
-    await loadBinary(ort.env, BINARY, options);
-    const speed = await measureGflops(ort, (model) =>
-      ort.InferenceSession.create(model, { executionProviders: ['wasm'] }),
-    );
-    return { speed, cpuSpeed: null };
-  },
-  async open(manifest, files, options) {
-    const ort = await runtime();
-    await loadBinary(ort.env, BINARY, options);
-    const prefix = files.get('prefix_model');
-    return new OrtTraining(ort, manifest, files, prefix === undefined ? null : await openPrefix(ort, prefix));
-  },
+  ...onCpu(
+    () => import('onnxruntime-web-training/training'),
+    'ort-training-wasm-simd-threaded',
+    async (ort, manifest, files) => {
+      const prefix = files.get('prefix_model');
+      return new OrtTraining(ort, manifest, files, prefix === undefined ? null : await openPrefix(ort, prefix));
+    },
+  ),
 };
-
-/** Load the JavaScript of onnxruntime-web. Its large WebAssembly binary is loaded separately. */
-function runtime(): Promise<typeof Ort> {
-  return import('onnxruntime-web-training/training');
-}
 
 /** `prefix` computes the frozen layers. It is null if the artifacts do not have them as a separate model. */
 class OrtTraining implements Engine {
@@ -54,12 +36,7 @@ class OrtTraining implements Engine {
   ) {}
 
   async begin(base: Float32Array, learningRate: number): Promise<void> {
-    const { manifest } = this;
-    if (base.length !== manifest.trainable_count) {
-      throw new EngineError(
-        `the base model has ${base.length} parameters, the artifacts train ${manifest.trainable_count}`,
-      );
-    }
+    checkBase(base, this.manifest);
     // A session can neither change its learning rate nor reset the optimizer. And once a gradient was NaN or infinite,
     // it stays in the session's buffers. Only a new session helps.
     if (this.#hasOptimizerState || !this.#isFinite || learningRate !== this.#learningRate) await this.#close();
@@ -71,36 +48,22 @@ class OrtTraining implements Engine {
   }
 
   async features(inputs: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array<ArrayBuffer>> {
-    const { manifest } = this;
-    if (this.prefix === null || manifest.prefix === null) return inputs;
+    const { manifest, prefix } = this;
+    if (prefix === null || manifest.prefix === null) return inputs;
     const { input, output, shape } = manifest.prefix;
-    const size = inputs.length / count;
-    const all = new Float32Array(count * shape.reduce((product, extent) => product * extent, 1));
-    const step = forwardBatch(manifest);
-    for (let at = 0; at < count; at += step) {
-      const images = Math.min(step, count - at);
-      const part = inputs.subarray(at * size, (at + images) * size);
-      const results = await this.prefix.run({
-        [input]: new this.ort.Tensor('float32', part, [images, ...inputShape(manifest.model)]),
-      });
-      all.set(results[output]!.data as Float32Array, (at * all.length) / count);
-    }
-    return all;
+    return runInParts(manifest, inputs, count, shape, async (part, examples) => {
+      const tensor = new this.ort.Tensor('float32', part, [examples, ...inputShape(manifest.model)]);
+      return (await prefix.run({ [input]: tensor }))[output]!.data as Float32Array;
+    });
   }
 
   async predict(features: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array> {
     const session = this.#currentSession();
-    const logits = new Float32Array(count * this.manifest.model.classes.length);
-    const size = features.length / count;
-    const step = forwardBatch(this.manifest);
-    for (let at = 0; at < count; at += step) {
-      const images = Math.min(step, count - at);
-      const feeds = this.#feeds(features.subarray(at * size, (at + images) * size), new BigInt64Array(images));
+    return runInParts(this.manifest, features, count, [this.manifest.model.classes.length], async (part, examples) => {
       // The results have the output names of the training model. All outputs must be requested.
-      const results = await session.runEvalStep(feeds);
-      logits.set(results[session.trainingOutputNames[1]!]!.data as Float32Array, (at * logits.length) / count);
-    }
-    return logits;
+      const results = await session.runEvalStep(this.#feeds(part, new BigInt64Array(examples)));
+      return results[session.trainingOutputNames[1]!]!.data as Float32Array;
+    });
   }
 
   async trainStep(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number> {
@@ -141,15 +104,15 @@ class OrtTraining implements Engine {
   }
 
   async #open(learningRate: number): Promise<Ort.TrainingSession> {
-    const { manifest } = this;
+    const { manifest, files } = this;
     // If the frozen layers are a separate model, the `suffix_` files contain only the layers after them.
     const part = this.prefix === null ? '' : 'suffix_';
     const initializer = manifest.optimizer.learning_rate_initializer;
     const session = await this.ort.TrainingSession.create({
-      checkpointState: this.#file(`${part}checkpoint`),
-      trainModel: this.#file(`${part}training_model`),
-      evalModel: this.#file(`${part}eval_model`),
-      optimizerModel: withLearningRate(this.#file('optimizer_model'), initializer, learningRate),
+      checkpointState: fileOf(files, `${part}checkpoint`),
+      trainModel: fileOf(files, `${part}training_model`),
+      evalModel: fileOf(files, `${part}eval_model`),
+      optimizerModel: withLearningRate(fileOf(files, 'optimizer_model'), initializer, learningRate),
     }).catch((error: unknown) => {
       // onnxruntime-web throws bare numbers for artifacts that it cannot open.
       throw new EngineError(`onnxruntime-web cannot open the artifacts: ${String(error)}`);
@@ -162,12 +125,6 @@ class OrtTraining implements Engine {
       );
     }
     return session;
-  }
-
-  #file(role: string): Uint8Array<ArrayBuffer> {
-    const file = this.files.get(role);
-    if (file === undefined) throw new EngineError(`the file for ${role} is missing`);
-    return file;
   }
 
   async #close(): Promise<void> {

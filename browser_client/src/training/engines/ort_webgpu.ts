@@ -21,9 +21,7 @@ export const ENGINE: EngineMaker = {
   /** Measure GPU and CPU with the same binary, so that the comparison needs no further download. */
   async measure(options) {
     const ort = await loadRuntime(options);
-    const on = (provider: 'webgpu' | 'wasm') => (model: Uint8Array) =>
-      ort.InferenceSession.create(model, { executionProviders: [provider] });
-    return { speed: await measureGflops(ort, on('webgpu'), 'gpu'), cpuSpeed: await measureGflops(ort, on('wasm')) };
+    return { speed: await measureGflops(ort, 'webgpu'), cpuSpeed: await measureGflops(ort, 'wasm') };
   },
   async open(manifest, files, options) {
     const adapter = await navigator.gpu.requestAdapter();

@@ -27,7 +27,7 @@ export const openKind: OpenKind = (model) => {
         batches: (chosen, task, spec) =>
           spec.batch_size === null
             ? augmentedBatches(images, table, chosen, task, spec)
-            : plainBatches(chosen, task, spec, (index) => [task.labels[index]!]),
+            : plainBatches(chosen, task, spec),
       };
     },
     predictions: (outputs, count) => argmax(outputs, count, model.classes.length),

@@ -28,7 +28,7 @@ export const openKind: OpenKind = (model) => {
             : { type: 'texts', tokens: texts },
         inputs: (start = 0, end = count) =>
           Float32Array.from(data.subarray(start * tokens, end * tokens), (id) => (id === PADDING ? padding : id)),
-        batches: (chosen, task, spec) => plainBatches(chosen, task, spec, (index) => [task.labels[index]!]),
+        batches: plainBatches,
       };
     },
     predictions: (outputs, count) => argmax(outputs, count, classes.length),

@@ -20,7 +20,7 @@ export const openKind: OpenKind = (model) => {
           ? { type: 'vectors', pictures: toImages(vectors), rows: vectors }
           : { type: 'rows', rows: vectors },
         inputs: (start = 0, end = vectors.count) => vectors.data.subarray(start * vectors.size, end * vectors.size),
-        batches: (chosen, task, spec) => plainBatches(chosen, task, spec, (index) => [task.labels[index]!]),
+        batches: plainBatches,
       };
     },
     predictions: (outputs, count) => argmax(outputs, count, model.classes.length),

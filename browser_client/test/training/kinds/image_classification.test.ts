@@ -3,7 +3,7 @@ import { sha256Hex } from '../../../src/objects/store';
 import { parseJson } from '../../../src/schemas/checks';
 import { type AugmentationSpec, type Task, TaskSpec } from '../../../src/schemas/generated/protocol';
 import { augment } from '../../../src/training/augment';
-import { kindOf } from '../../../src/training/kind';
+import { taskTypeOf } from '../../../src/training/kind';
 import { crc32, pixelTable, toPixelValues } from '../../../src/training/kinds/image_classification';
 import { imageAt, type Images } from '../../../src/training/safetensors';
 import { pattern, shardOf, vectors } from '../../vectors';
@@ -30,15 +30,15 @@ const TASK: Task = {
   epochs: null,
   state: null,
 };
-const kind = kindOf({ kind: 'image-classification' })(MODEL);
+const kind = taskTypeOf({ kind: 'image-classification' })(MODEL);
 
 describe('kinds of task', () => {
   test('the default is image classification', () => {
-    expect(kindOf({ kind: 'image-classification' })).toBe(kindOf({ kind: 'image-classification' }));
+    expect(taskTypeOf({ kind: 'image-classification' })).toBe(taskTypeOf({ kind: 'image-classification' }));
   });
 
   test('an unknown kind is rejected, and the known ones are listed', () => {
-    expect(() => kindOf({ kind: 'poetry' })).toThrow(
+    expect(() => taskTypeOf({ kind: 'poetry' })).toThrow(
       expect.objectContaining({ code: 'task_kind_unknown', message: expect.stringContaining('image-classification') }),
     );
   });
@@ -83,7 +83,7 @@ describe('image classification', () => {
         number[],
       ];
       const model = { ...MODEL, channels: images.channels, mean, std };
-      const shard = kindOf({ kind: 'image-classification' })(model).decode(shardOf(images));
+      const shard = taskTypeOf({ kind: 'image-classification' })(model).decode(shardOf(images));
       const task = { ...TASK, seed: 0, labels: Array<number>(images.count).fill(1) };
       const [step] = shard.batches([index], task, { ...SPEC, augmentations: copies, augmentation: spec });
       expect(crc32(imageAt(images, index))).toBe(checksum);

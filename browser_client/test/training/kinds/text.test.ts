@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import { kindOf } from '../../../src/training/kind';
+import { taskTypeOf } from '../../../src/training/kind';
 import { shardWith } from '../../vectors';
 
 const MODEL = { tokens: 3, classes: ['a', 'b', ' '] };
-const kind = kindOf({ kind: 'text' })(MODEL);
+const kind = taskTypeOf({ kind: 'text' })(MODEL);
 const shard = (shape: number[], ids: number[]) =>
   shardWith('tokens', 'I32', shape, new Uint8Array(Int32Array.from(ids).buffer));
 
@@ -24,7 +24,7 @@ describe('text', () => {
 
   test('rejects an image model, and image classification rejects a text model', () => {
     const images = { image_size: 1, channels: 1, classes: ['a', 'b'], mean: [0], std: [1] };
-    expect(() => kindOf({ kind: 'text' })(images)).toThrow('not a text model');
-    expect(() => kindOf({ kind: 'image-classification' })(MODEL)).toThrow('not an image model');
+    expect(() => taskTypeOf({ kind: 'text' })(images)).toThrow('not a text model');
+    expect(() => taskTypeOf({ kind: 'image-classification' })(MODEL)).toThrow('not an image model');
   });
 });

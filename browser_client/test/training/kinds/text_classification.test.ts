@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import { kindOf } from '../../../src/training/kind';
+import { taskTypeOf } from '../../../src/training/kind';
 import { shardWith } from '../../vectors';
 
 const MODEL = { tokens: 4, vocabulary: 256, padding: 0, classes: ['ham', 'spam'] };
-const open = kindOf({ kind: 'text-classification' });
+const open = taskTypeOf({ kind: 'text-classification' });
 const shard = (shape: number[], ids: number[]) =>
   shardWith('tokens', 'I32', shape, new Uint8Array(Int32Array.from(ids).buffer));
 
@@ -30,6 +30,6 @@ describe('text classification', () => {
 
   test('rejects a language model, and a language model rejects texts to classify', () => {
     expect(() => open({ tokens: 4, classes: ['a', 'b'] })).toThrow('not a model that classifies texts');
-    expect(() => kindOf({ kind: 'text' })(MODEL)).toThrow('not a text model');
+    expect(() => taskTypeOf({ kind: 'text' })(MODEL)).toThrow('not a text model');
   });
 });
