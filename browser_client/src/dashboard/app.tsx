@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { ModelContext, RunName, useLoaded, useModel } from './context';
-import { asSentence, percent } from './format';
+import { asSentence, counted, percent } from './format';
 import { FILE_SUFFIX, type GatewayLink, isMissing, type Model, type OpenRun } from './model';
 import { ComparePage } from './pages/compare';
 import { EventsPage } from './pages/events';
@@ -14,7 +14,7 @@ import { SettingsPage } from './pages/settings';
 import { SweepPage } from './pages/sweep';
 import { TrainPage } from './pages/train';
 import { UserPage } from './pages/user';
-import { Chip, Heading, Link } from './parts/elements';
+import { Banner, Chip, Heading, Link, Notice } from './parts/elements';
 import { Scrubber } from './parts/scrubber';
 import { type Route, runOf } from './route';
 
@@ -73,7 +73,7 @@ function Tab({ to, children }: { to: Route; children: string }): JSX.Element {
   const tabOf = (view: Route['view']): string =>
     ['compare', 'sweep', 'train', 'own'].includes(view) ? view.replace('own', 'train') : 'runs';
   return (
-    <Link to={to} {...(tabOf(route.view) === tabOf(to.view) ? { 'aria-current': 'page' as const } : {})}>
+    <Link to={to} aria-current={tabOf(route.view) === tabOf(to.view) ? 'page' : undefined}>
       {children}
     </Link>
   );
@@ -95,12 +95,9 @@ function View({ route }: { route: Route }): JSX.Element {
       return <OwnView />;
     case 'unknown':
       return (
-        <>
-          <Heading title="Nothing found" />
-          <p class="lead">
-            The dashboard has no view at the address {route.address}. <Link to={{ view: 'runs' }}>All runs</Link>
-          </p>
-        </>
+        <Notice title="Nothing found">
+          The dashboard has no view at the address {route.address}. <Link to={{ view: 'runs' }}>All runs</Link>
+        </Notice>
       );
     default:
       return <RunRoute key={route.run} route={route} />;
@@ -112,16 +109,13 @@ function OwnView(): JSX.Element {
   const { value, problem } = useLoaded(tab && 'own', async () => ({ Page: await tab!.loadOwnPage() }));
   if (value !== null) return <value.Page />;
   return (
-    <>
-      <Heading breadcrumbs={[['Take part', { view: 'train' }]]} title="Your own examples" />
-      <p class="lead">
-        {tab === null
-          ? 'This file has no gateway, so it cannot train on your examples.'
-          : problem === ''
-            ? 'Loading …'
-            : `This view failed to load: ${problem}. Reload the dashboard.`}
-      </p>
-    </>
+    <Notice title="Your own examples">
+      {tab === null
+        ? 'This file has no gateway, so it cannot train on your examples.'
+        : problem === ''
+          ? 'Loading …'
+          : `This view failed to load: ${problem}. Reload the dashboard.`}
+    </Notice>
   );
 }
 
@@ -129,26 +123,23 @@ function RunRoute({ route }: { route: Extract<Route, { run: string }> }): JSX.El
   const run = useModel().run(route.run);
   if (isMissing(run)) {
     return (
-      <>
-        <Heading breadcrumbs={[['Runs', { view: 'runs' }]]} title={route.run} />
-        <p class="lead">
-          {run.feed === null
-            ? 'The opened files contain no run with this name.'
-            : route.run.endsWith(FILE_SUFFIX)
-              ? 'This run came from a file, which has to be opened again after a reload. Drop the file here.'
-              : 'This gateway has no run with this name.'}
-        </p>
-      </>
+      <Notice title={route.run}>
+        {run.feed === null
+          ? 'The opened files contain no run with this name.'
+          : route.run.endsWith(FILE_SUFFIX)
+            ? 'This run came from a file, which has to be opened again after a reload. Drop the file here.'
+            : 'This gateway has no run with this name.'}
+      </Notice>
     );
   }
   const { isRead, entries, view } = run.playback;
   if (!isRead || view.started_at === null) {
     return (
       <>
-        <Heading breadcrumbs={[['Runs', { view: 'runs' }]]} title={route.run} />
+        <Heading title={route.run} />
         <p class="lead" role="status">
           Loading the run …
-          {entries.length > 1_000 && <span aria-live="off"> {entries.length.toLocaleString('en')} events so far</span>}
+          {entries.length > 1_000 && <span aria-live="off"> {counted(entries.length)} events so far</span>}
         </p>
       </>
     );
@@ -198,12 +189,7 @@ function DropZone(): JSX.Element | null {
     };
   }, [model]);
   if (isOver) return <div class="dropping">Drop it here</div>;
-  if (model.fileProblem === '') return null;
-  return (
-    <p class="banner" data-kind="problem" role="alert">
-      {model.fileProblem}
-    </p>
-  );
+  return <Banner role="alert">{model.fileProblem}</Banner>;
 }
 
 /** A banner above every view if the gateway denies access, is unreachable or does not respond. */
@@ -212,10 +198,10 @@ function LinkBanner(): JSX.Element | null {
   if (link.state === 'refused') return <Refused code={link.code} problem={link.problem} />;
   if (link.state !== 'lost') return null;
   return (
-    <p class="banner" data-kind="problem" role="alert" id="lost">
+    <Banner role="alert" id="lost">
       <b>{asSentence(link.problem)}</b> The dashboard shows the last data it received. It tries to reconnect every few
       seconds and then loads what it has missed.
-    </p>
+    </Banner>
   );
 }
 

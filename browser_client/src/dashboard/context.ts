@@ -143,3 +143,14 @@ export function startLoading<T>(load: () => Promise<T | null>, onResult: (result
     clearTimeout(timer);
   };
 }
+
+/** Pass dropped files to `onFiles` instead of opening them as recordings, unless it is null. `key` renews `onFiles`. */
+export function useDroppedFiles(onFiles: Model['onDroppedFiles'], key: unknown): void {
+  const model = useModel();
+  useEffect(() => {
+    model.onDroppedFiles = onFiles;
+    return () => {
+      model.onDroppedFiles = null;
+    };
+  }, [key]);
+}

@@ -22,18 +22,22 @@ export const toDecimals = (value: number | null, digits: number): string =>
 /** Format a number with three significant digits, because it may be far below 1: "0.00002". */
 export const toSignificant = (value: number): string => String(Number(value.toPrecision(3)));
 
+/** Format a number with separators of thousands. */
+export const counted = (count: number): string => count.toLocaleString('en');
+
 /** Format a count with its noun: "1 round", "2 rounds". `nouns` is a plural that ends in "s". */
 export const quantity = (count: number, nouns: string): string =>
-  `${count.toLocaleString('en')} ${count === 1 ? nouns.replace(/s$/, '') : nouns}`;
+  `${counted(count)} ${count === 1 ? nouns.replace(/s$/, '') : nouns}`;
+
+/** Write a name with a capital, to begin a title. */
+export const capital = (name: string): string => name.charAt(0).toUpperCase() + name.slice(1);
 
 /** Write a message of the gateway as a sentence, with a capital and a full stop. */
-export const asSentence = (message: string): string =>
-  `${message.charAt(0).toUpperCase()}${message.slice(1)}${/[.!?]$/.test(message) ? '' : '.'}`;
+export const asSentence = (message: string): string => `${capital(message)}${/[.!?]$/.test(message) ? '' : '.'}`;
 
 /** List the first `most` names and the number of omitted ones: "a, b and 3 more". */
 export const shortList = (names: readonly string[], most = 12): string =>
-  names.slice(0, most).join(', ') +
-  (names.length > most ? ` and ${(names.length - most).toLocaleString('en')} more` : '');
+  names.slice(0, most).join(', ') + (names.length > most ? ` and ${counted(names.length - most)} more` : '');
 
 /** Shared, because creating a DateTimeFormat takes longer than using it. */
 const TIME_OF_DAY = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });

@@ -60,6 +60,3 @@ export const sharedText = (kinds: readonly string[]): Metric['text'] =>
 /** Format a mean absolute error. */
 export const errorText = (error: number | null | undefined): string =>
   error === null || error === undefined ? NONE : toSignificant(error);
-
-/** Write a name with a capital, to begin a title. */
-export const capital = (name: string): string => name.charAt(0).toUpperCase() + name.slice(1);

@@ -109,6 +109,11 @@ export class Model {
   /** Return the gateway's time in milliseconds, because this device's clock may be wrong. */
   now = (): number => Date.now() + (this.api?.ahead ?? 0);
 
+  /** Return the time that a view of a run shows: now, or that of its last event if it shows the past. */
+  timeOf({ isLive, view }: Playback): number {
+    return isLive ? this.now() : Date.parse(view.last_at ?? '');
+  }
+
   begin(): void {
     this.route = parseRoute(location.hash);
     addEventListener('hashchange', () => {

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { capital, errorText, metricOf, scoreText, sharedName, sharedText } from '../../src/dashboard/metric';
+import { capital } from '../../src/dashboard/format';
+import { errorText, metricOf, scoreText, sharedName, sharedText } from '../../src/dashboard/metric';
 import { parseDetails } from '../../src/runs/details';
 
 test('a run of quantities is judged by R², all others by accuracy', () => {

@@ -4,10 +4,10 @@ import { useEffect, useState } from 'preact/hooks';
 import { displayName } from '../../runs/details';
 import { record } from '../../schemas/checks';
 import { messageOf } from '../../training/engine';
-import { startLoading, useManifest, useModel } from '../context';
-import { byteSize, percent, quantity, shortList } from '../format';
+import { startLoading, useDroppedFiles, useManifest, useModel } from '../context';
+import { byteSize, counted, percent, quantity, shortList } from '../format';
 import type { OpenRun } from '../model';
-import { Bar, Card, FileButton } from '../parts/elements';
+import { Bar, Card, FileButton, Problem } from '../parts/elements';
 import { type ChosenFiles, chosenIn, type DataList, dataList, droppedIn } from './upload';
 
 /** Prefix that tells the ids of uploaded data from names of runs in the list. Names of runs have no slash. */
@@ -32,14 +32,7 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
   const start = (chosen: ChosenFiles): void =>
     void upload.start(chosen, (id) => model.go({ view: 'new', like: '', data: id }));
   const canUpload = stored !== null && stored.problem === '';
-  useEffect(() => {
-    if (!canUpload) return undefined;
-    // In this view, dropped files are data and not recordings.
-    model.onDroppedFiles = (_, transfer) => void droppedIn(transfer).then(start);
-    return () => {
-      model.onDroppedFiles = null;
-    };
-  }, [canUpload]);
+  useDroppedFiles(canUpload ? (_, transfer) => void droppedIn(transfer).then(start) : null, canUpload);
   const go = (value: string): void => {
     const isData = value.startsWith(DATA);
     model.go({ view: 'new', like: isData ? '' : value, data: isData ? value.slice(DATA.length) : '' });
@@ -74,11 +67,7 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
         </p>
       )}
       {upload.isSending && <UploadProgress />}
-      {like === '' && upload.problemOf(data) !== '' && (
-        <p class="problem" role="alert">
-          {upload.problemOf(data)}
-        </p>
-      )}
+      {like === '' && <Problem>{upload.problemOf(data)}</Problem>}
       {stored !== null && stored.problem !== '' && (
         <p class="lead" id="no-uploads">
           To train on your own data, use a terminal for the first run: {stored.problem}
@@ -171,7 +160,7 @@ export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
     <p id="sources">
       The model <b>{name}</b> is trained on the data of {quantity(run.playback.view.users, 'users')}.{' '}
       {'tokens' in model
-        ? `It predicts the next token of a text, out of ${model.classes.length.toLocaleString('en')} tokens.`
+        ? `It predicts the next token of a text, out of ${counted(model.classes.length)} tokens.`
         : `Its classes are: ${shortList(model.classes.map(displayName))}.`}
     </p>
   );

@@ -6,6 +6,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { type DataProblem, type DataSummary, NOT_WANTED, SMALL } from '../../schemas/generated/uploads';
 import { Card, ExternalText } from '../parts/elements';
+import { Table } from '../parts/tables';
 import type { Options } from './upload';
 
 export interface OptionField {
@@ -333,21 +334,10 @@ export function Columns(props: {
   );
   return (
     <Card title="Columns" id="columns">
-      <div class="scroll tall" role="group" tabIndex={0} aria-label="Columns">
-        <table class="inputs">
-          <thead>
-            <tr>
-              <th scope="col">Input of the model</th>
-              <th scope="col">Type</th>
-              <th scope="col">Content</th>
-            </tr>
-          </thead>
-          <tbody>
-            {summary.columns.map(({ name, type, content }) => row(name, type, content))}
-            {summary.left_out.map(({ name, reason }) => row(name, 'left out', reason))}
-          </tbody>
-        </table>
-      </div>
+      <Table label="Columns" isTall class="inputs" head={['Input of the model', 'Type', 'Content']}>
+        {summary.columns.map(({ name, type, content }) => row(name, type, content))}
+        {summary.left_out.map(({ name, reason }) => row(name, 'left out', reason))}
+      </Table>
     </Card>
   );
 }

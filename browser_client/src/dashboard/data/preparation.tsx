@@ -4,8 +4,8 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { DataSummary, SMALL } from '../../schemas/generated/uploads';
 import { messageOf } from '../../training/engine';
 import { isLost, useModel } from '../context';
-import { quantity } from '../format';
-import { Bar, Card, ExternalText } from '../parts/elements';
+import { capital, counted, quantity } from '../format';
+import { Banner, Bar, Card, ExternalText, Problem } from '../parts/elements';
 import { Columns, DataOptions, withColumn } from './options';
 import { Examples, Figures, Labels, Notes } from './summary';
 import { type DataState, dataState, type Options } from './upload';
@@ -13,15 +13,11 @@ import { type DataState, dataState, type Options } from './upload';
 /** Options whose problems are no questions about the data. */
 const CHOICES = ['model', 'labeller'];
 
-export function OwnData({ data }: { data: PreparedData }): JSX.Element | null {
+export function UploadedData({ data }: { data: PreparedData }): JSX.Element | null {
   const { state, summary, prepare } = data;
   const { dataUpload: upload } = useModel();
   if (data.problem !== '') {
-    return (
-      <p class="banner" data-kind="problem" role="alert">
-        {data.problem}
-      </p>
-    );
+    return <Banner role="alert">{data.problem}</Banner>;
   }
   if (state === null) return null;
   const isBusy = state.phase === 'waiting' || state.phase === 'preparing';
@@ -30,17 +26,13 @@ export function OwnData({ data }: { data: PreparedData }): JSX.Element | null {
   return (
     <>
       <Card title="Your data" id="own-data">
-        {isUnfinished && (
-          <p class="problem" role="alert">
-            The upload was interrupted. Choose the same files again.
-          </p>
-        )}
+        {isUnfinished && <Problem>The upload was interrupted. Choose the same files again.</Problem>}
         <div role="status">{isBusy && <Progress state={state} />}</div>
         {problem !== null && problem.option === '' && !state.is_prepared && (
-          <p class="problem" role="alert">
+          <Problem>
             <ExternalText>{problem.message}</ExternalText>
             {problem.hint !== '' && <small> {problem.hint}</small>}
-          </p>
+          </Problem>
         )}
         {problem !== null && problem.option !== '' && !CHOICES.includes(problem.option) && (
           <p role="alert">
@@ -77,11 +69,11 @@ function Progress({ state }: { state: DataState }): JSX.Element {
   return (
     <>
       <p class="lead">
-        {stage === '' ? 'Reading the files' : stage.charAt(0).toUpperCase() + stage.slice(1)} …
+        {stage === '' ? 'Reading the files' : capital(stage)} …
         {total !== null && (
           <span aria-live="off">
             {' '}
-            {done.toLocaleString('en')} of {total.toLocaleString('en')}
+            {counted(done)} of {counted(total)}
           </span>
         )}
       </p>
@@ -98,21 +90,15 @@ function ModelCard(props: {
 }): JSX.Element | null {
   const { state, photos, onRetry } = props;
   const { model, problem, phase } = state;
-  if (model !== null && photos !== null && photos.model !== SMALL) {
-    return (
-      <Card title="Model" id="suggested-model">
-        <p>
-          <b>{photos.model}</b>: the run trains its last layer, with {quantity(model.parameters, 'parameters')}.
-        </p>
-      </Card>
-    );
-  }
   if (model !== null) {
+    const size = quantity(model.parameters, 'parameters');
+    const isPretrained = photos !== null && photos.model !== SMALL;
+    const reason = model.reason || 'fedbus includes this model for images of these classes';
     return (
       <Card title="Model" id="suggested-model">
         <p>
-          <b>{model.name}</b> with {quantity(model.parameters, 'parameters')}:{' '}
-          {model.reason || 'fedbus includes this model for images of these classes'}.
+          <b>{isPretrained ? photos.model : model.name}</b>
+          {isPretrained ? `: the run trains its last layer, with ${size}.` : ` with ${size}: ${reason}.`}
         </p>
       </Card>
     );
@@ -121,9 +107,9 @@ function ModelCard(props: {
   if (problem === null || problem.option !== '' || !state.is_prepared) return null;
   return (
     <Card title="Model" id="suggested-model">
-      <p class="problem" role="alert">
+      <Problem>
         <ExternalText>{problem.message}</ExternalText>
-      </p>
+      </Problem>
       {problem.hint !== '' && <pre tabIndex={0}>{problem.hint}</pre>}
       {problem.command !== '' && (
         <>

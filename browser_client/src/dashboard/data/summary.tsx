@@ -3,24 +3,24 @@ import type { ComponentChildren, JSX } from 'preact';
 import { fromBase64 } from '../../schemas/bytes';
 import type { DataSummary } from '../../schemas/generated/uploads';
 import { sidesOf } from '../../training/manifest';
-import { NONE, quantity } from '../format';
-import { Card, ExternalText, Metric } from '../parts/elements';
+import { counted, NONE, quantity } from '../format';
+import { Card, ExternalText, Figure } from '../parts/elements';
 import { ImageCanvas } from '../parts/gallery';
+import { Table } from '../parts/tables';
 
 /** Classes with a row of their own at first. More would push the rest of the page out of sight. */
 const CLASSES_SHOWN = 12;
 
 export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
   const { examples, held_out: heldOut, owners, class_count: classes, skipped_count: skipped } = summary;
-  const count = (value: number): string => value.toLocaleString('en');
   return (
     <dl class="figures small">
-      <Metric value={count(examples)} label="examples for training" />
-      <Metric value={count(heldOut)} label="held out for evaluation" />
-      {summary.classes.length > 0 && <Metric value={count(classes)} label="classes" />}
-      {summary.columns.length > 0 && <Metric value={count(summary.columns.length)} label="input columns" />}
-      {owners > 0 && <Metric value={count(owners)} label="owners" />}
-      {skipped > 0 && <Metric value={count(skipped)} label="skipped" tone="loss" />}
+      <Figure value={examples} label="examples for training" />
+      <Figure value={heldOut} label="held out for evaluation" />
+      {summary.classes.length > 0 && <Figure value={classes} label="classes" />}
+      {summary.columns.length > 0 && <Figure value={summary.columns.length} label="input columns" />}
+      {owners > 0 && <Figure value={owners} label="owners" />}
+      {skipped > 0 && <Figure value={skipped} label="skipped" tone="loss" />}
     </dl>
   );
 }
@@ -33,8 +33,7 @@ export function Labels({ summary }: { summary: DataSummary }): JSX.Element | nul
     return (
       <Card title="Predicted quantity" id="labels">
         <p>
-          <ExternalText>{label}</ExternalText> is a number from {amount.low.toLocaleString('en')} to{' '}
-          {amount.high.toLocaleString('en')}.
+          <ExternalText>{label}</ExternalText> is a number from {counted(amount.low)} to {counted(amount.high)}.
         </p>
         <div class="histogram" role="img" aria-label={`Distribution of ${label}`}>
           {amount.bars.map((height, at) => (
@@ -57,20 +56,13 @@ export function Labels({ summary }: { summary: DataSummary }): JSX.Element | nul
           <div class="fill" style={{ width: `${(100 * (users + heldOut)) / most}%` }} />
         </div>
       </td>
-      <td data-tone={users === 0 ? 'loss' : undefined}>{(users + heldOut).toLocaleString('en')}</td>
+      <td data-tone={users === 0 ? 'loss' : undefined}>{counted(users + heldOut)}</td>
     </tr>
   );
   const table = (rows: readonly JSX.Element[]): JSX.Element => (
-    <table class="classes">
-      <thead class="unseen">
-        <tr>
-          <th scope="col">Class</th>
-          <td />
-          <th scope="col">Examples</th>
-        </tr>
-      </thead>
-      <tbody>{rows}</tbody>
-    </table>
+    <Table class="classes" isHeadUnseen head={['Class', { text: null }, 'Examples']}>
+      {rows}
+    </Table>
   );
   const rows = classes.map(row);
   return (
@@ -94,34 +86,20 @@ export function Examples({ summary }: { summary: DataSummary }): JSX.Element | n
     const more = columns.length - header.length;
     return (
       <Card title="Example rows" id="examples" class="whole">
-        <div class="scroll" role="group" tabIndex={0} aria-label="Example rows">
-          <table class="rows">
-            <thead>
-              <tr>
-                <th scope="col">{label === '' ? 'Label' : label}</th>
-                {header.map((name) => (
-                  <th scope="col" key={name}>
-                    {name}
-                  </th>
-                ))}
-              </tr>
-            </thead>
-            <tbody>
-              {rows.map((row, at) => (
-                <tr key={at}>
-                  <th scope="row">
-                    <ExternalText>{labels[at]!}</ExternalText>
-                  </th>
-                  {row.map((cell, column) => (
-                    <td key={column}>
-                      <ExternalText>{cell || NONE}</ExternalText>
-                    </td>
-                  ))}
-                </tr>
+        <Table label="Example rows" class="rows" head={[label || 'Label', ...header]}>
+          {rows.map((row, at) => (
+            <tr key={at}>
+              <th scope="row">
+                <ExternalText>{labels[at]!}</ExternalText>
+              </th>
+              {row.map((cell, column) => (
+                <td key={column}>
+                  <ExternalText>{cell || NONE}</ExternalText>
+                </td>
               ))}
-            </tbody>
-          </table>
-        </div>
+            </tr>
+          ))}
+        </Table>
         {more > 0 && <p class="lead">{quantity(more, 'more columns')} not shown here</p>}
       </Card>
     );
@@ -170,7 +148,7 @@ export function Notes({ summary }: { summary: DataSummary }): JSX.Element | null
       )}
       {count > 0 && (
         <details>
-          <summary>Skipped files and rows ({count.toLocaleString('en')})</summary>
+          <summary>Skipped files and rows ({counted(count)})</summary>
           <ul class="notes">
             {skipped.map(({ source, reason }) => (
               <li key={source}>
@@ -178,7 +156,7 @@ export function Notes({ summary }: { summary: DataSummary }): JSX.Element | null
               </li>
             ))}
           </ul>
-          {count > skipped.length && <p class="lead">and {(count - skipped.length).toLocaleString('en')} more</p>}
+          {count > skipped.length && <p class="lead">and {counted(count - skipped.length)} more</p>}
         </details>
       )}
     </>

@@ -14,14 +14,21 @@ import { readImages, writeImages, writeTokens, writeVectors } from '../../traini
 import { useLoaded, useModel } from '../context';
 import { shortList } from '../format';
 import type { OpenRun } from '../model';
-import { ExternalText, FileButton } from '../parts/elements';
+import { ExternalText, FileButton, Problem } from '../parts/elements';
 import { ImageCanvas } from '../parts/gallery';
 import type { OwnList, Row } from './examples';
 import { nearest, OwnTraining } from './training';
 
 /** Add image files. */
-export function OwnImages(props: { name: string; run: OpenRun; manifest: Manifest; images: ImageSpec }): JSX.Element {
-  const { name, run, manifest, images } = props;
+export function OwnImages({
+  run,
+  manifest,
+  images,
+}: {
+  run: OpenRun;
+  manifest: Manifest;
+  images: ImageSpec;
+}): JSX.Element {
   const model = useModel();
   const { own } = model;
   const [height, width] = sidesOf(images.image_size);
@@ -36,7 +43,6 @@ export function OwnImages(props: { name: string; run: OpenRun; manifest: Manifes
   const converted = useMemo(() => own.images.shard && readImages(own.images.shard), [own.images.shard]);
   return (
     <OwnTraining
-      name={name}
       run={run}
       noun="images"
       own={own.images}
@@ -85,8 +91,7 @@ async function addImages(own: OwnList<File>, files: readonly File[]): Promise<vo
   );
 }
 
-interface Props {
-  readonly name: string;
+interface RowsProps {
   readonly run: OpenRun;
   readonly schema: TableSchema;
   readonly scaling: Scaling | null;
@@ -94,7 +99,7 @@ interface Props {
 }
 
 /** Type a row, or add a CSV file with the same columns. */
-export function OwnRows({ name, run, schema, scaling, classes }: Props): JSX.Element {
+export function OwnRows({ run, schema, scaling, classes }: RowsProps): JSX.Element {
   const { columns, label } = schema;
   const own = useModel().own.rows(columns.map((column) => column.name));
   const format = JSON.stringify([columns, scaling]);
@@ -104,7 +109,6 @@ export function OwnRows({ name, run, schema, scaling, classes }: Props): JSX.Ele
   const addFiles = (files: readonly File[]): void => void addCsv(own, files, schema, classes);
   return (
     <OwnTraining
-      name={name}
       run={run}
       noun="rows"
       own={own}
@@ -226,13 +230,15 @@ function classOf(cell: string, { label }: TableSchema, classes: readonly string[
 }
 
 /** Write a text, or add a file with a text in each line. */
-export function OwnTexts(props: {
-  name: string;
+export function OwnTexts({
+  run,
+  manifest,
+  texts,
+}: {
   run: OpenRun;
   manifest: Manifest;
   texts: TextClassifierSpec;
 }): JSX.Element {
-  const { name, run, manifest, texts } = props;
   const own = useModel().own.texts;
   const input = useRef<HTMLTextAreaElement>(null);
   const tokenizer = manifest.files[TOKENIZER] ?? null;
@@ -258,7 +264,6 @@ export function OwnTexts(props: {
   };
   return (
     <OwnTraining
-      name={name}
       run={run}
       noun="texts"
       own={own}
@@ -271,11 +276,7 @@ export function OwnTexts(props: {
         Write a text, or add a file with one text in each line. The model knows these classes:{' '}
         {shortList(texts.classes, 40)}.
       </p>
-      {problem !== '' && (
-        <p class="problem" role="alert">
-          The run's tokenizer cannot be used: {problem}
-        </p>
-      )}
+      {problem !== '' && <Problem>The run's tokenizer cannot be used: {problem}</Problem>}
       <form class="text-form" onSubmit={submit}>
         <textarea ref={input} rows={3} aria-label="Your text" />
         <button type="submit">Add this text</button>

@@ -1,19 +1,18 @@
-/** Check the model's predictions for own examples, correct them, and train on the result. All kinds of examples share this. */
+/** Lets a person check the model's predictions for own images, rows or texts, correct them, and train on the result. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { trainsOnAll } from '../../runs/settings_table';
 import type { Guess } from '../../training/own_examples';
-import { runStartOf, useModel } from '../context';
+import { runStartOf, useDroppedFiles, useModel } from '../context';
 import { percent, quantity } from '../format';
 import type { OpenRun } from '../model';
-import { Card } from '../parts/elements';
+import { Card, Problem } from '../parts/elements';
 import type { OwnList } from './examples';
 
 /** The kinds of examples that a person can add, in the words of the page. */
 export type Noun = 'images' | 'rows' | 'texts';
 
 interface Props<Item> {
-  readonly name: string;
   readonly run: OpenRun;
   readonly noun: Noun;
   readonly own: OwnList<Item>;
@@ -30,20 +29,15 @@ interface Props<Item> {
 }
 
 export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
-  const { name, run, noun, own, classes, levels, onFiles, titleOf, renderItem, children } = props;
+  const { run, noun, own, classes, levels, onFiles, titleOf, renderItem, children } = props;
   const model = useModel();
+  const name = run.playback.run;
   const participation = model.tab?.participation ?? null;
   const guesses = participation?.guessesFor(name, own.shard) ?? null;
   const isTraining = model.own.isTraining(name, own);
   const planned = run.playback.latestData('fedbus.round.planned') ?? null;
 
-  useEffect(() => {
-    // In this view, dropped files are examples and not recordings.
-    model.onDroppedFiles = onFiles;
-    return () => {
-      model.onDroppedFiles = null;
-    };
-  }, [model, own]);
+  useDroppedFiles(onFiles, own);
   useEffect(() => {
     const { shard } = own;
     if (shard === null || planned === null) return;
@@ -69,11 +63,8 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   return (
     <Card title={own.chosen.length === 0 ? `Add ${noun}` : 'Check the labels'} id="own">
       {children}
-      {[own.problem, guesses === null ? (participation?.view.problem ?? '') : ''].filter(Boolean).map((problem) => (
-        <p key={problem} class="problem" role="alert">
-          {problem}
-        </p>
-      ))}
+      <Problem>{own.problem}</Problem>
+      <Problem>{guesses === null ? (participation?.view.problem ?? '') : ''}</Problem>
       {own.shard !== null && (
         <>
           <ol class="gallery own" data-type={noun} aria-label={`Your ${noun}`}>

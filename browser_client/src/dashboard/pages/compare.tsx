@@ -3,17 +3,17 @@ import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { modelCurve, type XAxis } from '../../runs/curves';
 import { changes, type ClassChange, formatPoints, pointsGained } from '../../runs/details';
-import { accuracyByRound, bestRound, latestAccuracy, type RunView } from '../../runs/run_view';
+import { accuracyByRound, bestRound, latestAccuracy, roundsDone, type RunView } from '../../runs/run_view';
 import { differences, settingsOf, shortDigest } from '../../runs/settings_table';
-import { duration, formatSeconds, median, roundSeconds } from '../../runs/timing';
+import { duration, formatSeconds, roundSeconds, usualSeconds } from '../../runs/timing';
 import { runStartOf, useDetails, useModel } from '../context';
-import { percent, roundName, toDecimals } from '../format';
-import { capital, metricOf, sharedName, sharedText } from '../metric';
+import { capital, counted, percent, roundName, toDecimals } from '../format';
+import { metricOf, sharedName, sharedText } from '../metric';
 import { isMissing, type OpenRun } from '../model';
 import { AxisChoice, type Curve, LineChart } from '../parts/charts';
 import { MAX_CLASSES } from '../parts/classes';
-import { Card, Heading, Link } from '../parts/elements';
-import { useFirstRows } from '../parts/tables';
+import { Banner, Card, Heading, Link } from '../parts/elements';
+import { Table, useFirstRows } from '../parts/tables';
 
 /** Maximum number of runs in a comparison, because there are six curve colours that are easy to distinguish. */
 export const MAX_RUNS = 6;
@@ -28,7 +28,7 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
   const without = (name: string): readonly string[] => shown.filter((other) => other !== name);
   return (
     <>
-      <Heading breadcrumbs={[['Runs', { view: 'runs' }]]} title="Compare runs" />
+      <Heading title="Compare runs" />
       <div class="tools">
         {shown.map((name) => (
           <span class="chosen" key={name} data-colour={available.indexOf(name)}>
@@ -53,9 +53,9 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
         )}
       </div>
       {missing.length > 0 && (
-        <p class="banner" data-kind="problem" id="missing">
+        <Banner id="missing">
           Not found {model.api === null ? 'in the opened files' : 'at this gateway'}: {missing.join(', ')}.
-        </p>
+        </Banner>
       )}
       {runs.length === 0 ? (
         <p class="lead">Choose runs to compare.</p>
@@ -78,37 +78,22 @@ interface Compared {
 
 function Comparison({ names, runs }: Compared): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
-  const curve = (at: number, points: readonly (readonly [number, number])[]): Curve => ({
-    name: names[at]!,
-    colour: `run-${at}`,
-    points,
-  });
-  const accuracy = runs.map(({ playback: { view } }, at) =>
-    curve(
-      at,
-      modelCurve(view, axis, (score) => score.accuracy),
-    ),
+  const views = runs.map(({ playback }) => playback.view);
+  const curves = (pointsOf: (view: RunView) => Curve['points']): Curve[] =>
+    views.map((view, at) => ({ name: names[at]!, colour: `run-${at}`, points: pointsOf(view) }));
+  const accuracy = curves((view) => modelCurve(view, axis, (score) => score.accuracy));
+  const loss = curves((view) => modelCurve(view, axis, (score) => score.loss));
+  const time = curves(({ rounds }) =>
+    [...rounds.values()].flatMap((round) => {
+      const seconds = roundSeconds(round);
+      return seconds === null ? [] : [[round.round, seconds] as const];
+    }),
   );
-  const loss = runs.map(({ playback: { view } }, at) =>
-    curve(
-      at,
-      modelCurve(view, axis, (score) => score.loss),
-    ),
-  );
-  const time = runs.map(({ playback: { view } }, at) =>
-    curve(
-      at,
-      [...view.rounds.values()].flatMap((round) => {
-        const seconds = roundSeconds(round);
-        return seconds === null ? [] : [[round.round, seconds] as const];
-      }),
-    ),
-  );
-  const kinds = runs.map(({ playback }) => playback.view.kind);
+  const kinds = views.map(({ kind }) => kind);
   const settings = differences(runs.map((run) => settingsOf(runStartOf(run))));
   // Name the base model of a run that continues another run in the comparison.
   const modelNames = new Map(
-    runs.flatMap(({ playback: { view } }, at) =>
+    views.flatMap((view, at) =>
       [...view.rounds.values()].flatMap(({ round, model }) =>
         model === null ? [] : [[shortDigest(model), `${names[at]}, ${roundName(round)}`] as const],
       ),
@@ -118,22 +103,15 @@ function Comparison({ names, runs }: Compared): JSX.Element {
   return (
     <>
       <Card title="Curves" aside={<AxisChoice axis={axis} onChoose={setAxis} />}>
-        <div class="charts three">
+        <div class="charts">
           <LineChart
             title={`${capital(sharedName(kinds))} by ${axis}`}
             xLabel={axis}
-            seconds={axis === 'time' ? 'x' : undefined}
             format={sharedText(kinds)}
             curves={accuracy}
           />
-          <LineChart
-            title={`Loss by ${axis}`}
-            xLabel={axis}
-            seconds={axis === 'time' ? 'x' : undefined}
-            format={(value) => toDecimals(value, 2)}
-            curves={loss}
-          />
-          <LineChart title="Duration by round" xLabel="round" seconds="y" format={formatSeconds} curves={time} />
+          <LineChart title={`Loss by ${axis}`} xLabel={axis} format={(value) => toDecimals(value, 2)} curves={loss} />
+          <LineChart title="Duration by round" xLabel="round" hasSeconds format={formatSeconds} curves={time} />
         </div>
       </Card>
       <div class="columns">
@@ -163,38 +141,25 @@ function ByRun(props: {
   names: readonly string[];
   rows: readonly (readonly [string, readonly ComponentChildren[]])[];
 }): JSX.Element {
+  const head = [props.first, ...props.names.map((text, at) => ({ text, 'data-colour': at }))];
   return (
-    <div class="scroll" role="group" tabIndex={0} aria-label={props.label}>
-      <table class="by-run" style={{ '--runs': props.names.length }}>
-        <thead>
-          <tr>
-            <th scope="col">{props.first}</th>
-            {props.names.map((name, at) => (
-              <th scope="col" key={at} data-colour={at}>
-                {name}
-              </th>
+    <Table label={props.label} class="by-run" style={{ '--runs': props.names.length }} head={head}>
+      {props.rows.map(([name, cells]) => (
+        <tr key={name}>
+          <th scope="row">
+            {name.split(/(?<=[._])/).map((part, at) => (
+              <Fragment key={at}>
+                {part}
+                <wbr />
+              </Fragment>
             ))}
-          </tr>
-        </thead>
-        <tbody>
-          {props.rows.map(([name, cells]) => (
-            <tr key={name}>
-              <th scope="row">
-                {name.split(/(?<=[._])/).map((part, at) => (
-                  <Fragment key={at}>
-                    {part}
-                    <wbr />
-                  </Fragment>
-                ))}
-              </th>
-              {cells.map((cell, at) => (
-                <td key={at}>{cell}</td>
-              ))}
-            </tr>
+          </th>
+          {cells.map((cell, at) => (
+            <td key={at}>{cell}</td>
           ))}
-        </tbody>
-      </table>
-    </div>
+        </tr>
+      ))}
+    </Table>
   );
 }
 
@@ -213,17 +178,12 @@ function Results({ names, runs }: Compared): JSX.Element {
         view.base === null || latest[at] === null ? '–' : metrics[at]!.change(latest[at]! - view.base.accuracy),
       ),
     ],
-    [
-      'rounds completed',
-      views.map(
-        (view) => `${[...view.rounds.values()].filter(({ model }) => model !== null).length} / ${view.rounds_planned}`,
-      ),
-    ],
-    ['users', views.map(({ users }) => users.toLocaleString('en'))],
+    ['rounds completed', views.map((view) => `${roundsDone(view)} / ${view.rounds_planned}`)],
+    ['users', views.map(({ users }) => counted(users))],
     [
       'median round duration',
       views.map((view) => {
-        const usual = median([...view.rounds.values()].flatMap((round) => roundSeconds(round) ?? []));
+        const usual = usualSeconds(view.rounds.values());
         return usual === null ? '–' : formatSeconds(usual);
       }),
     ],

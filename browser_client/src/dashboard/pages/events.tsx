@@ -16,15 +16,8 @@ import { hrefOf } from '../route';
 /** Height of an event in the lists, in pixels. */
 const ROW_HEIGHT = 30;
 
-export function EventsPage({
-  run,
-  filter,
-  sequence,
-}: {
-  run: OpenRun;
-  filter: string;
-  sequence: number | null;
-}): JSX.Element {
+export function EventsPage(props: { run: OpenRun; filter: string; sequence: number | null }): JSX.Element {
+  const { run, filter, sequence } = props;
   const { playback } = run;
   const name = useRunName();
   const [text, setText] = useState(filter);
@@ -45,13 +38,7 @@ export function EventsPage({
   };
   return (
     <>
-      <Heading
-        breadcrumbs={[
-          ['Runs', { view: 'runs' }],
-          [name, { view: 'run', run: name }],
-        ]}
-        title="Events"
-      />
+      <Heading title="Events" />
       <div class="columns">
         <Card title="Events" aside={<span class="soft">{quantity(matching.length, 'events')}</span>}>
           <div class="tools">
@@ -72,9 +59,7 @@ export function EventsPage({
               count={matching.length}
               rowHeight={ROW_HEIGHT}
               visibleRows={18}
-              row={(at) => (
-                <EventRow run={name} entry={matching[matching.length - 1 - at]!} filter={text} opened={sequence} />
-              )}
+              row={(at) => <EventRow entry={matching[matching.length - 1 - at]!} filter={text} opened={sequence} />}
             />
           )}
         </Card>
@@ -98,15 +83,8 @@ function useFiltered(playback: Playback, text: string): readonly Entry[] {
   return state.matching;
 }
 
-function Types({
-  playback,
-  selected,
-  onChoose,
-}: {
-  playback: Playback;
-  selected: string;
-  onChoose: (type: string) => void;
-}): JSX.Element {
+function Types(props: { playback: Playback; selected: string; onChoose: (type: string) => void }): JSX.Element {
+  const { playback, selected, onChoose } = props;
   const types = useMemo(() => [...new Set(playback.entries.map(({ type }) => type))].sort(), [playback.entries.length]);
   return (
     <div class="types" role="group" aria-label="Event types">
@@ -162,7 +140,7 @@ function EventDetails({ run, entry, filter }: { run: OpenRun; entry: Entry; filt
             : 'An event that is not part of this run.'}
         </p>
       ) : (
-        <EventList run={name} entries={[cause]} />
+        <EventList entries={[cause]} />
       )}
       <h3>Caused {effects.length > 0 && quantity(effects.length, 'events')}</h3>
       {effects.length === 0 ? (
@@ -173,7 +151,7 @@ function EventDetails({ run, entry, filter }: { run: OpenRun; entry: Entry; filt
           count={effects.length}
           rowHeight={ROW_HEIGHT}
           visibleRows={6}
-          row={(at) => <EventRow run={name} entry={effects[at]!} filter={filter} />}
+          row={(at) => <EventRow entry={effects[at]!} filter={filter} />}
         />
       )}
       <Objects run={run} data={body.data} />
@@ -240,31 +218,31 @@ function objectText(bytes: Uint8Array): string {
   }
 }
 
-export function EventList({ run, entries }: { run: string; entries: readonly Entry[] }): JSX.Element {
+export function EventList({ entries }: { entries: readonly Entry[] }): JSX.Element {
   return (
     <ol class="events">
       {entries.map((entry) => (
         <li key={entry.sequence}>
-          <EventRow run={run} entry={entry} />
+          <EventRow entry={entry} />
         </li>
       ))}
     </ol>
   );
 }
 
-export function EventRow(props: {
-  run: string;
+function EventRow(props: {
   entry: Entry;
   filter?: string;
   /** Sequence of the event whose details are open. */
   opened?: number | null;
 }): JSX.Element {
-  const { run, entry, filter = '', opened = null } = props;
+  const { entry, filter = '', opened = null } = props;
+  const run = useRunName();
   return (
     <Link
       to={{ view: 'events', run, filter, sequence: entry.sequence }}
       class="event"
-      {...(opened === entry.sequence ? { 'aria-current': 'page' as const } : {})}
+      aria-current={opened === entry.sequence ? 'page' : undefined}
     >
       <time>{clockTime(entry.time)}</time>
       <b data-tone={toneOf(entry)}>{entry.type}</b>
@@ -275,7 +253,7 @@ export function EventRow(props: {
   );
 }
 
-export function toneOf({ type, event }: Entry): 'loss' | 'gain' | undefined {
+function toneOf({ type, event }: Entry): 'loss' | 'gain' | undefined {
   if (event?.type === 'fedbus.run.finished') return event.data.status === 'completed' ? 'gain' : 'loss';
   return /rejected|failed/.test(type) ? 'loss' : /published|evaluated/.test(type) ? 'gain' : undefined;
 }

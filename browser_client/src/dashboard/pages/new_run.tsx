@@ -2,11 +2,22 @@
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
 import { GatewayError } from '../../gateway/api';
-import { type Checked, flag, list, literal, named, optional, parseJson, record, text } from '../../schemas/checks';
+import {
+  type Checked,
+  flag,
+  list,
+  literal,
+  named,
+  optional,
+  parseJson,
+  record,
+  text,
+  withDefault,
+} from '../../schemas/checks';
 import { startLoading, useModel } from '../context';
 import { ChooseData } from '../data/choose_data';
-import { OwnData, usePreparedData } from '../data/preparation';
-import { Card, Heading } from '../parts/elements';
+import { UploadedData, usePreparedData } from '../data/preparation';
+import { Banner, Card, Heading, Problem } from '../parts/elements';
 
 const field = record({
   name: text(),
@@ -17,7 +28,7 @@ const field = record({
   choices: list(text()),
   /** Whether the field is folded away, under the heading `group`. */
   more: flag,
-  group: text(),
+  group: withDefault(text(), ''),
 });
 const form = record({ fields: list(field) });
 const checkResult = record({ problems: named(text()), toml: text(), command: text(), said: optional(text()) });
@@ -75,17 +86,10 @@ export function NewRunPage({ like, data }: { like: string; data: string }): JSX.
   }, [isPrepared]);
   return (
     <>
-      <Heading
-        breadcrumbs={[['Runs', { view: 'runs' }]]}
-        title={like === '' ? 'New run' : `New run based on ${like}`}
-      />
-      {problem !== '' && (
-        <p class="banner" data-kind="problem" role="alert">
-          {problem}
-        </p>
-      )}
+      <Heading title={like === '' ? 'New run' : `New run based on ${like}`} />
+      <Banner role="alert">{problem}</Banner>
       <ChooseData like={like} data={data} />
-      {data !== '' && <OwnData data={own} />}
+      {data !== '' && <UploadedData data={own} />}
       {loaded !== null && <Form fields={loaded.fields} like={like} data={data} hasModel={hasModel} />}
     </>
   );
@@ -200,13 +204,9 @@ function Form(props: {
       </div>
       <div>
         <Card title="Start">
-          {[...otherProblems.map(([, text]) => text), problem]
-            .filter((text) => text !== '')
-            .map((text) => (
-              <p class="problem" role="alert" key={text}>
-                {text}
-              </p>
-            ))}
+          {[...otherProblems.map(([, text]) => text), problem].map((text) => (
+            <Problem key={text}>{text}</Problem>
+          ))}
           <button type="submit" disabled={busy || result === null || Object.keys(problems).length > 0}>
             {busy ? 'Starting …' : 'Start the run'}
           </button>

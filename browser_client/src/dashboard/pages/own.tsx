@@ -29,7 +29,7 @@ export function OwnPage(): JSX.Element {
   );
   return (
     <>
-      <Heading breadcrumbs={[['Take part', { view: 'train' }]]} title="Your own examples" />
+      <Heading title="Your own examples" />
       {name === '' ? (
         <>
           <Privacy noun="examples" />
@@ -54,41 +54,23 @@ function OwnExamples(props: { name: string; run: OpenRun; runChoice: ComponentCh
   if (manifest === null || model === undefined) {
     return <p class="lead">{problem === '' ? 'Loading the run …' : `The run failed to load: ${problem}`}</p>;
   }
-  if ('image_size' in model) {
-    return (
-      <>
-        <Privacy noun="images">{runChoice}</Privacy>
-        <OwnImages name={name} run={run} manifest={manifest} images={model} />
-      </>
-    );
-  }
-  if ('values' in model && schema !== null) {
-    return (
-      <>
-        <Privacy noun="rows">{runChoice}</Privacy>
-        <OwnRows name={name} run={run} schema={schema} scaling={origin.value!.scaling} classes={model.classes} />
-      </>
-    );
-  }
-  if ('vocabulary' in model) {
-    return (
-      <>
-        <Privacy noun="texts">{runChoice}</Privacy>
-        <OwnTexts name={name} run={run} manifest={manifest} texts={model} />
-      </>
-    );
-  }
-  const isLoading = 'values' in model && origin.value === null && origin.problem === '';
-  return (
+  const withPrivacy = (noun: Noun | 'examples', content: JSX.Element): JSX.Element => (
     <>
-      <Privacy noun="examples">{runChoice}</Privacy>
-      <p class="lead">
-        {isLoading
-          ? 'Loading the columns of the table …'
-          : `You cannot add examples to run ${name}. It trains neither on images, nor on texts to classify, nor on a table whose columns are known.`}
-      </p>
+      <Privacy noun={noun}>{runChoice}</Privacy>
+      {content}
     </>
   );
+  if ('image_size' in model) return withPrivacy('images', <OwnImages run={run} manifest={manifest} images={model} />);
+  if ('vocabulary' in model) return withPrivacy('texts', <OwnTexts run={run} manifest={manifest} texts={model} />);
+  if ('values' in model && schema !== null) {
+    const { scaling } = origin.value!;
+    return withPrivacy('rows', <OwnRows run={run} schema={schema} scaling={scaling} classes={model.classes} />);
+  }
+  const isLoading = 'values' in model && origin.value === null && origin.problem === '';
+  const text = isLoading
+    ? 'Loading the columns of the table …'
+    : `You cannot add examples to run ${name}. It trains neither on images, nor on texts to classify, nor on a table whose columns are known.`;
+  return withPrivacy('examples', <p class="lead">{text}</p>);
 }
 
 /** State what the tab keeps and what it sends. */

@@ -10,7 +10,7 @@ import {
   type RoundView,
   type TaskView,
 } from '../../runs/round_view';
-import { ownAccuracyByRound, type RunView } from '../../runs/run_view';
+import { ownAccuracyByRound } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
 import {
   computationStart,
@@ -21,11 +21,11 @@ import {
   STAGES,
 } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
-import { ageOf, quantity, stateOf, toSignificant, userCells } from '../format';
+import { ageOf, quantity, stateOf, toSignificant } from '../format';
 import { errorText, metricOf, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
-import { Card, Chip, ExternalText, Heading, Link, Metric } from '../parts/elements';
-import { LongList, useFirstRows } from '../parts/tables';
+import { Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
+import { LongList, Table, useFirstRows } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import type { Route } from '../route';
 import { Accuracy, Quorum } from './run';
@@ -45,10 +45,9 @@ const PHASE_TEXTS: Readonly<Record<Phase, string>> = {
 export function RoundPage({ run, number }: { run: OpenRun; number: number }): JSX.Element {
   const model = useModel();
   const name = useRunName();
-  const { view, isLive } = run.playback;
+  const { view, version } = run.playback;
   const round = view.rounds.get(number) ?? newRoundView(number);
-  const now = isLive ? model.now() : Date.parse(view.last_at ?? '');
-  const { version } = run.playback;
+  const now = model.timeOf(run.playback);
   const phase = phaseOf(round);
   const isUnfinished = view.finished_at !== null && ['asked', 'open', 'closed'].includes(phase);
   const sections = useSections(4);
@@ -58,28 +57,11 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const things = thingsOf(view.kind);
   const own = ownAccuracyByRound(view);
   if (view.rounds_planned > 0 && number > view.rounds_planned) {
-    return (
-      <>
-        <Heading
-          breadcrumbs={[
-            ['Runs', { view: 'runs' }],
-            [name, { view: 'run', run: name }],
-          ]}
-          title={`Round ${number}`}
-        />
-        <p class="lead">This run has only {quantity(view.rounds_planned, 'rounds')}.</p>
-      </>
-    );
+    return <Notice title={`Round ${number}`}>This run has only {quantity(view.rounds_planned, 'rounds')}.</Notice>;
   }
   return (
     <>
-      <Heading
-        breadcrumbs={[
-          ['Runs', { view: 'runs' }],
-          [name, { view: 'run', run: name }],
-        ]}
-        title={`Round ${number}`}
-      >
+      <Heading title={`Round ${number}`}>
         <Chip kind={isUnfinished ? 'unfinished' : phase}>{isUnfinished ? 'unfinished' : PHASE_TEXTS[phase]}</Chip>
         <span class="actions">
           {number > 1 && <Link to={{ view: 'round', run: name, round: number - 1 }}>Round {number - 1}</Link>}
@@ -104,25 +86,30 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           before={before?.accuracy}
         />
         {metric.hasClasses ? (
-          <Metric value={round.mismatched_images.toLocaleString('en')} label={`own ${things} misclassified before`} />
+          <Figure value={round.mismatched_images} label={`own ${things} misclassified before`} />
         ) : (
-          <Metric value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
+          <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
         )}
-        <Metric value={round.trained_images.toLocaleString('en')} label={processedLabel(runStartOf(run))} />
-        <Metric value={round.learning_rate === null ? '–' : toSignificant(round.learning_rate)} label="learning rate" />
+        <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />
+        <Figure value={round.learning_rate === null ? '–' : toSignificant(round.learning_rate)} label="learning rate" />
       </dl>
       <div class="columns">
-        {sections > 1 && <Explanation view={view} round={round} version={version} />}
-        {sections > 2 && <Updates run={run} round={round} now={now} />}
+        {sections > 1 && <Explanation run={run} round={round} />}
+        {sections > 2 && (
+          <Card title="Updates">
+            <Quorum run={run} round={round} />
+            <UserGrid run={run} round={round} />
+          </Card>
+        )}
       </div>
       {sections > 3 && (
         <>
-          <RejectedUpdates run={name} round={round} />
+          <RejectedUpdates round={round} />
           <Card title="Users" id="users">
             {round.tasks.size === 0 ? (
               <p class="lead">No tasks have been assigned yet.</p>
             ) : (
-              <Waterfall run={name} round={round} version={version} now={now} />
+              <Waterfall round={round} version={version} now={now} />
             )}
           </Card>
         </>
@@ -131,14 +118,8 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   );
 }
 
-interface RoundProps {
-  readonly view: RunView;
-  readonly round: RoundView;
-  /** Changes whenever the view changes. */
-  readonly version: number;
-}
-
-function Explanation({ view, round, version }: RoundProps): JSX.Element {
+function Explanation({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
+  const { view, version } = run.playback;
   const others = (): readonly RoundView[] => [...view.rounds.values()].filter((other) => other !== round);
   const sentences = useMemo(() => explainRound(round, others()), [version, round.round]);
   return (
@@ -154,19 +135,6 @@ function Explanation({ view, round, version }: RoundProps): JSX.Element {
           {round.failed ? `The round failed: ${round.ended}` : 'This round has not produced a model yet.'}
         </p>
       )}
-    </Card>
-  );
-}
-
-function Updates({ run, round, now }: { run: OpenRun; round: RoundView; now: number }): JSX.Element {
-  const model = useModel();
-  const name = useRunName();
-  const { view, version } = run.playback;
-  const cells = useMemo(() => userCells(view, round, runStartOf(run)), [version, round.round]);
-  return (
-    <Card title="Updates">
-      <Quorum view={view} round={round} now={now} />
-      <UserGrid cells={cells} onOpen={(user) => model.go({ view: 'user', run: name, round: round.round, user })} />
     </Card>
   );
 }
@@ -195,36 +163,27 @@ function StageDurations({ round }: { round: RoundView }): JSX.Element | null {
 }
 
 /** List the rejected updates with their reasons. */
-function RejectedUpdates({ run, round }: { run: string; round: RoundView }): JSX.Element | null {
+function RejectedUpdates({ round }: { round: RoundView }): JSX.Element | null {
+  const run = useRunName();
   const rejected = rejectedTasks(round);
   const [shown, more] = useFirstRows(rejected, MAX_REJECTED, 'rejected updates');
   if (rejected.length === 0) return null;
   return (
     <Card title="Rejected updates" id="refused" aside={<span class="soft">{rejected.length}</span>}>
-      <table class="refused">
-        <thead>
-          <tr>
-            <th scope="col">User</th>
-            <th scope="col">Reason</th>
-            <th scope="col">Client</th>
-            <th scope="col">Outcome</th>
+      <Table class="refused" head={['User', 'Reason', 'Client', 'Outcome']}>
+        {shown.map((task) => (
+          <tr key={task.user}>
+            <th scope="row">
+              <Link to={{ view: 'user', run, round: round.round, user: task.user }}>{task.user}</Link>
+            </th>
+            <td>
+              <ExternalText>{task.reason}</ExternalText> <code>{task.code}</code>
+            </td>
+            <td>{task.client}</td>
+            <td>{isCounted(task) ? 'a later update was accepted' : stateOf(task)}</td>
           </tr>
-        </thead>
-        <tbody>
-          {shown.map((task) => (
-            <tr key={task.user}>
-              <th scope="row">
-                <Link to={{ view: 'user', run, round: round.round, user: task.user }}>{task.user}</Link>
-              </th>
-              <td>
-                <ExternalText>{task.reason}</ExternalText> <code>{task.code}</code>
-              </td>
-              <td>{task.client}</td>
-              <td>{isCounted(task) ? 'a later update was accepted' : stateOf(task)}</td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+        ))}
+      </Table>
       {more}
     </Card>
   );
@@ -257,17 +216,8 @@ function sorted(round: RoundView, order: Order): readonly TaskView[] {
  * waiting, even while a client works on it. Afterwards, both times are counted back from the arrival of the update.
  * `version` must change whenever the round changes.
  */
-function Waterfall({
-  run,
-  round,
-  version,
-  now,
-}: {
-  run: string;
-  round: RoundView;
-  version: number;
-  now: number;
-}): JSX.Element {
+function Waterfall({ round, version, now }: { round: RoundView; version: number; now: number }): JSX.Element {
+  const run = useRunName();
   const [order, setOrder] = useState<Order>('latest update first');
   const from = Date.parse(round.planned_at ?? round.started_at ?? '');
   const to = round.ended_at === null ? Math.max(now, from + 1_000) : Date.parse(round.ended_at);

@@ -1,18 +1,20 @@
 /** One run: the quality of its model, the progress of the current round, and its clients. */
 import type { JSX } from 'preact';
-import { useMemo } from 'preact/hooks';
-import { rejectedTasks, type RoundView } from '../../runs/round_view';
+import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
 import {
   accuracyByRound,
   bestRound,
   currentRound,
   latestScore,
   ownAccuracyByRound,
+  roundsDone,
   type RunView,
 } from '../../runs/run_view';
-import { about, duration, formatSeconds, median, roundSeconds, timeLeft } from '../../runs/timing';
-import { runStartOf, useDetails, useModel, useRunName, useSections } from '../context';
+import { about, duration, formatSeconds, roundSeconds, timeLeft, usualSeconds } from '../../runs/timing';
+import { useDetails, useModel, useRunName, useSections } from '../context';
 import {
+  capital,
+  counted,
   currentTask,
   endReason,
   NONE,
@@ -21,15 +23,14 @@ import {
   runTime,
   statusText,
   toDecimals,
-  userCells,
 } from '../format';
-import { capital, errorText, type Metric as ShownMetric, metricOf, thingsOf } from '../metric';
+import { errorText, type Metric, metricOf, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { Curves } from '../parts/charts';
 import { Classes, Confusion } from '../parts/classes';
-import { Bar, Card, Chip, ExternalText, Heading, Link, Metric } from '../parts/elements';
+import { Banner, Bar, Card, Chip, ExternalText, Figure, Heading, Link } from '../parts/elements';
 import { ManageRun } from '../parts/manage_run';
-import { useFirstRows } from '../parts/tables';
+import { Table, useFirstRows } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import { UserResults } from '../parts/user_results';
 import { EventList } from './events';
@@ -45,7 +46,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const { view } = playback;
   const round = currentRound(view);
   const { value: details, isLoading } = useDetails(run);
-  const isCompared = (accuracyByRound(view).size ?? 0) > 1;
+  const isCompared = accuracyByRound(view).size > 1;
   const sections = useSections(5);
   return (
     <>
@@ -76,7 +77,6 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
             aside={<Link to={{ view: 'events', run: name, filter: '', sequence: null }}>All events</Link>}
           >
             <EventList
-              run={name}
               entries={playback.entries
                 .slice(Math.max(0, playback.position - LATEST_EVENTS), playback.position)
                 .reverse()}
@@ -88,18 +88,18 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
-export function RunHeading({ run }: { run: OpenRun }): JSX.Element {
+function RunHeading({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
   const model = useModel();
   const { view } = run.playback;
-  const now = run.playback.isLive ? model.now() : Date.parse(view.last_at ?? '');
+  const now = model.timeOf(run.playback);
   const seconds =
     view.started_at === null
       ? null
       : ((view.finished_at ? Date.parse(view.finished_at) : now) - Date.parse(view.started_at)) / 1000;
   const left = timeLeft(view, now).run;
   return (
-    <Heading breadcrumbs={[['Runs', { view: 'runs' }]]} title={name}>
+    <Heading title={name}>
       <Chip kind={view.status}>{view.status}</Chip>
       {view.simulated !== null && <Chip kind="simulated">simulated</Chip>}
       {view.attack !== null && (
@@ -134,12 +134,12 @@ function Ended({ view }: { view: RunView }): JSX.Element | null {
   if (view.status !== 'failed' && view.status !== 'cancelled') return null;
   const failed = [...view.rounds.values()].find((round) => round.failed);
   return (
-    <p class="banner" data-kind="problem" id="ended">
+    <Banner id="ended">
       <b>The run {view.status === 'failed' ? 'failed' : 'was cancelled'}.</b> <ExternalText>{view.reason}</ExternalText>{' '}
       {failed !== undefined && (
         <Link to={{ view: 'round', run: name, round: failed.round }}>Details of round {failed.round}</Link>
       )}
-    </p>
+    </Banner>
   );
 }
 
@@ -150,30 +150,29 @@ function Metrics({ view }: { view: RunView }): JSX.Element {
   const metric = metricOf(view.kind);
   const things = thingsOf(view.kind);
   const rounds = [...view.rounds.values()];
-  const done = rounds.filter(({ model }) => model !== null).length;
   const trained = rounds.reduce((sum, round) => sum + round.trained_images, 0);
-  const usual = median(rounds.flatMap((round) => roundSeconds(round) ?? []));
+  const usual = usualSeconds(rounds);
   return (
     <dl class="figures">
       {metric.hasClasses && <Latest metric={metric} on={`own ${things}`} accuracy={ownAccuracyByRound(view)} />}
       <Latest metric={metric} on={`held-out ${things}`} accuracy={accuracy} />
-      {!metric.hasClasses && <Metric value={errorText(score?.mean_absolute_error)} label="mean absolute error" />}
+      {!metric.hasClasses && <Figure value={errorText(score?.mean_absolute_error)} label="mean absolute error" />}
       {best !== null && accuracy.get(best.round)! > score!.accuracy && (
-        <Metric
+        <Figure
           value={metric.text(accuracy.get(best.round) ?? null)}
           label={`best ${metric.name} on held-out ${things}: ${roundName(best.round)}`}
         />
       )}
-      <Metric value={`${done} / ${view.rounds_planned}`} label="rounds completed" />
-      <Metric value={view.users.toLocaleString('en')} label="users" />
-      <Metric value={trained.toLocaleString('en')} label="training examples processed" />
-      <Metric value={usual === null ? '–' : formatSeconds(usual)} label="median round duration" />
+      <Figure value={`${roundsDone(view)} / ${view.rounds_planned}`} label="rounds completed" />
+      <Figure value={view.users} label="users" />
+      <Figure value={trained} label="training examples processed" />
+      <Figure value={usual === null ? '–' : formatSeconds(usual)} label="median round duration" />
     </dl>
   );
 }
 
 /** The accuracy of the latest model for which it is known, and its change since the base model. */
-function Latest(props: { metric: ShownMetric; on: string; accuracy: ReadonlyMap<number, number> }): JSX.Element {
+function Latest(props: { metric: Metric; on: string; accuracy: ReadonlyMap<number, number> }): JSX.Element {
   const { metric, on, accuracy } = props;
   const round = Math.max(...accuracy.keys());
   const model = accuracy.size === 0 ? '' : round === 0 ? ' with the base model' : ` after round ${round}`;
@@ -189,7 +188,7 @@ function Latest(props: { metric: ShownMetric; on: string; accuracy: ReadonlyMap<
 
 /** An accuracy, and its change since the one of an earlier model. */
 export function Accuracy(props: {
-  metric: ShownMetric;
+  metric: Metric;
   label: string;
   value: number | undefined;
   before: number | undefined;
@@ -197,7 +196,7 @@ export function Accuracy(props: {
   const { metric, label, value = null, before = null } = props;
   const change = value === null || before === null ? null : value - before;
   return (
-    <Metric
+    <Figure
       value={
         <>
           {metric.text(value)}{' '}
@@ -209,14 +208,9 @@ export function Accuracy(props: {
   );
 }
 
-export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
+function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
   const name = useRunName();
-  const model = useModel();
-  const { view, isLive } = run.playback;
-  const cells = useMemo(() => userCells(view, round, runStartOf(run)), [run.playback.version, round?.round]);
-  const open = (user: string): void => {
-    if (round !== null) model.go({ view: 'user', run: name, round: round.round, user });
-  };
+  const { view } = run.playback;
   if (round === null) {
     const done = view.labelled.size;
     return (
@@ -225,7 +219,7 @@ export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | 
         <p class="lead">
           The examples of {done} of {quantity(view.users, 'users')} are labelled. {beforeRounds(view)}
         </p>
-        <UserGrid cells={cells} onOpen={open} />
+        <UserGrid run={run} round={round} />
       </Card>
     );
   }
@@ -235,8 +229,8 @@ export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | 
       class="current"
       aside={<Link to={{ view: 'round', run: name, round: round.round }}>Round details</Link>}
     >
-      <Quorum view={view} round={round} now={isLive ? model.now() : Date.parse(view.last_at ?? '')} />
-      <UserGrid cells={cells} onOpen={open} />
+      <Quorum run={run} round={round} />
+      <UserGrid run={run} round={round} />
     </Card>
   );
 }
@@ -249,9 +243,10 @@ function beforeRounds({ finished_at, rounds }: RunView): string {
 }
 
 /** Show how many updates of the round have arrived, how many it needs, and the expected time until then. */
-export function Quorum({ view, round, now }: { view: RunView; round: RoundView; now: number }): JSX.Element {
-  const received = round.counts.submitted + round.counts.accepted;
-  const left = round.ended_at === null ? timeLeft(view, now).round : null;
+export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
+  const now = useModel().timeOf(run.playback);
+  const received = countedUpdates(round);
+  const left = round.ended_at === null ? timeLeft(run.playback.view, now).round : null;
   const rejected = rejectedTasks(round).length;
   return (
     <>
@@ -261,8 +256,7 @@ export function Quorum({ view, round, now }: { view: RunView; round: RoundView; 
         mark={round.quorum / Math.max(1, round.users)}
       />
       <p class="lead">
-        {received.toLocaleString('en')} of {quantity(round.users, 'updates')} received,{' '}
-        {round.quorum.toLocaleString('en')} needed (quorum)
+        {counted(received)} of {quantity(round.users, 'updates')} received, {counted(round.quorum)} needed (quorum)
         {rejected > 0 && (
           <>
             , <b data-tone="loss">{rejected} rejected</b>
@@ -292,118 +286,67 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const hasBackdoor = (view.base?.backdoor ?? null) !== null;
   const own = ownAccuracyByRound(view);
   const things = thingsOf(view.kind);
+  const { hasClasses } = metric;
+  const head = [
+    'Round',
+    hasClasses && { text: `Own ${things}`, title: `Accuracy on the users' own ${things}. The next round measures it.` },
+    hasClasses ? { text: `Held-out ${things}`, title: `Accuracy on held-out ${things}` } : capital(metric.name),
+    !hasClasses && { text: 'Mean error', title: 'Mean absolute error on held-out examples, in the unit of the label' },
+    hasBackdoor && {
+      text: 'Backdoor',
+      title: 'Images with the patch that the model takes for the target class of the backdoor',
+    },
+    'Loss',
+    'Updates',
+    'Rejected',
+    { text: 'Trained on', title: 'Examples that training processed, including augmented copies' },
+    'Duration',
+  ];
+  const row = (round: RoundView): JSX.Element => {
+    const seconds = roundSeconds(round);
+    const rejected = rejectedTasks(round).length;
+    return (
+      <tr key={round.round}>
+        <th scope="row">
+          <Link to={{ view: 'round', run: name, round: round.round }}>Round {round.round}</Link>{' '}
+          {round.round === best?.round && (
+            <span title="chosen on half of the held-out examples">
+              <Chip kind="best">best</Chip>
+            </span>
+          )}
+        </th>
+        {hasClasses && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
+        <td>{round.failed ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
+        {!hasClasses && <td>{errorText(round.score?.mean_absolute_error)}</td>}
+        {hasBackdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
+        <td>{toDecimals(round.score?.loss ?? null, 3)}</td>
+        <td>
+          {countedUpdates(round)} / {round.users}
+        </td>
+        <td data-tone={rejected > 0 ? 'loss' : undefined}>{rejected}</td>
+        <td>{counted(round.trained_images)}</td>
+        <td class="time">
+          <span style={{ width: `${longest === 0 || seconds === null ? 0 : (100 * seconds) / longest}%` }} />
+          <b>{seconds === null ? whyNoDuration(view, round) : formatSeconds(seconds)}</b>
+        </td>
+      </tr>
+    );
+  };
   return (
     <Card title="Rounds" id="rounds">
-      <div class="scroll tall" role="group" tabIndex={0} aria-label="Rounds">
-        <table class="rounds">
-          <thead>
-            <tr>
-              <th scope="col">Round</th>
-              {metric.hasClasses ? (
-                <>
-                  <th scope="col" title={`Accuracy on the users' own ${things}. The next round measures it.`}>
-                    Own {things}
-                  </th>
-                  <th scope="col" title={`Accuracy on held-out ${things}`}>
-                    Held-out {things}
-                  </th>
-                </>
-              ) : (
-                <>
-                  <th scope="col">{capital(metric.name)}</th>
-                  <th scope="col" title="Mean absolute error on held-out examples, in the unit of the label">
-                    Mean error
-                  </th>
-                </>
-              )}
-              {hasBackdoor && (
-                <th scope="col" title="Images with the patch that the model takes for the target class of the backdoor">
-                  Backdoor
-                </th>
-              )}
-              <th scope="col">Loss</th>
-              <th scope="col">Updates</th>
-              <th scope="col">Rejected</th>
-              <th scope="col" title="Examples that training processed, including augmented copies">
-                Trained on
-              </th>
-              <th scope="col">Duration</th>
-            </tr>
-          </thead>
-          <tbody>
-            {shown.map((round) => (
-              <RoundRow
-                key={round.round}
-                run={name}
-                round={round}
-                metric={metric}
-                own={own.get(round.round) ?? null}
-                longest={longest}
-                isBest={round.round === best?.round}
-                isOver={view.finished_at !== null}
-                hasBackdoor={hasBackdoor}
-              />
-            ))}
-          </tbody>
-        </table>
-      </div>
+      <Table label="Rounds" isTall class="rounds" head={head}>
+        {shown.map(row)}
+      </Table>
       {more}
     </Card>
   );
 }
 
-function RoundRow(props: {
-  run: string;
-  round: RoundView;
-  metric: ShownMetric;
-  /** Accuracy of the round's model on the users' own examples. */
-  own: number | null;
-  longest: number;
-  isBest: boolean;
-  /** True if the run has ended. */
-  isOver: boolean;
-  hasBackdoor: boolean;
-}): JSX.Element {
-  const { run, round, metric, own, longest, isBest, isOver, hasBackdoor } = props;
-  const seconds = roundSeconds(round);
-  const accepted = round.counts.submitted + round.counts.accepted;
-  const rejected = rejectedTasks(round).length;
-  return (
-    <tr>
-      <th scope="row">
-        <Link to={{ view: 'round', run, round: round.round }}>Round {round.round}</Link>{' '}
-        {isBest && (
-          <span title="chosen on half of the held-out examples">
-            <Chip kind="best">best</Chip>
-          </span>
-        )}
-      </th>
-      {metric.hasClasses && <td>{own === null ? '' : metric.text(own)}</td>}
-      <td>{round.failed ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
-      {!metric.hasClasses && <td>{errorText(round.score?.mean_absolute_error)}</td>}
-      {hasBackdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
-      <td>{toDecimals(round.score?.loss ?? null, 3)}</td>
-      <td>
-        {accepted} / {round.users}
-      </td>
-      <td data-tone={rejected > 0 ? 'loss' : undefined}>{rejected}</td>
-      <td>{round.trained_images.toLocaleString('en')}</td>
-      <td class="time">
-        <span style={{ width: `${longest === 0 || seconds === null ? 0 : (100 * seconds) / longest}%` }} />
-        <b>
-          {seconds === null
-            ? round.failed
-              ? '–'
-              : isOver
-                ? 'unfinished'
-                : round.planned_at === null
-                  ? 'requested'
-                  : 'in progress'
-            : formatSeconds(seconds)}
-        </b>
-      </td>
-    </tr>
-  );
+/** Describe a round that has no model. */
+function whyNoDuration({ finished_at }: RunView, { failed, planned_at }: RoundView): string {
+  if (failed) return NONE;
+  if (finished_at !== null) return 'unfinished';
+  return planned_at === null ? 'requested' : 'in progress';
 }
 
 /** Number of clients to show at first. */
@@ -418,6 +361,10 @@ function Clients({ view }: { view: RunView }): JSX.Element {
   const names = new Set([...view.clients.keys(), ...(view.finished_at === null ? connected.keys() : [])]);
   const rows = [...names].sort().map((name) => ({ name, seen: view.clients.get(name), line: connected.get(name) }));
   const [shown, more] = useFirstRows(rows, MAX_CLIENTS, 'clients');
+  const speed = {
+    text: 'Examples/s',
+    title: 'Training examples per second of training time, including augmented copies',
+  };
   return (
     <Card title="Clients" id="clients" aside={<span class="soft">{rows.length}</span>}>
       {rows.length === 0 ? (
@@ -434,39 +381,25 @@ function Clients({ view }: { view: RunView }): JSX.Element {
           )}
         </p>
       ) : (
-        <div class="scroll tall" role="group" tabIndex={0} aria-label="Clients">
-          <table>
-            <thead>
-              <tr>
-                <th scope="col">Client</th>
-                <th scope="col">Updates</th>
-                <th scope="col" title="Training examples per second of training time, including augmented copies">
-                  Examples/s
-                </th>
-                <th scope="col">Current tasks</th>
-              </tr>
-            </thead>
-            <tbody>
-              {shown.map(({ name, seen, line }) => (
-                <tr key={name}>
-                  <th scope="row">
-                    <ExternalText>{name}</ExternalText>
-                    <small>
-                      <ExternalText>{seen?.engine || line?.engine || 'connected'}</ExternalText>
-                    </small>
-                  </th>
-                  <td>{seen?.updates ?? 0}</td>
-                  <td>
-                    {seen !== undefined && seen.train_s > 0 ? toDecimals(seen.trained_images / seen.train_s, 0) : NONE}
-                  </td>
-                  <td>
-                    {(seen && currentTask(view, seen)) || (line === undefined ? NONE : quantity(line.leases, 'tasks'))}
-                  </td>
-                </tr>
-              ))}
-            </tbody>
-          </table>
-        </div>
+        <Table label="Clients" isTall head={['Client', 'Updates', speed, 'Current tasks']}>
+          {shown.map(({ name, seen, line }) => (
+            <tr key={name}>
+              <th scope="row">
+                <ExternalText>{name}</ExternalText>
+                <small>
+                  <ExternalText>{seen?.engine || line?.engine || 'connected'}</ExternalText>
+                </small>
+              </th>
+              <td>{seen?.updates ?? 0}</td>
+              <td>
+                {seen !== undefined && seen.train_s > 0 ? toDecimals(seen.trained_images / seen.train_s, 0) : NONE}
+              </td>
+              <td>
+                {(seen && currentTask(view, seen)) || (line === undefined ? NONE : quantity(line.leases, 'tasks'))}
+              </td>
+            </tr>
+          ))}
+        </Table>
       )}
       {more}
     </Card>

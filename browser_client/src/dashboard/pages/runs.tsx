@@ -4,15 +4,18 @@ import { useState } from 'preact/hooks';
 import type { RunLine } from '../../gateway/api';
 import { duration } from '../../runs/timing';
 import { useModel } from '../context';
-import { quantity, roundName } from '../format';
-import { capital, metricOf, sharedName } from '../metric';
+import { capital, counted, quantity, roundName } from '../format';
+import { metricOf, sharedName } from '../metric';
 import { isMissing } from '../model';
 import { Bar, Card, Chip, FileButton, Heading, Link } from '../parts/elements';
-import { useFirstRows } from '../parts/tables';
+import { Table, useFirstRows } from '../parts/tables';
 import { MAX_RUNS } from './compare';
 
 /** Number of runs to show at first, the latest ones. */
 const MAX_RUNS_LISTED = 500;
+
+/** Return the heading of a column that narrow screens leave out. */
+const wide = (text: string | null) => ({ text, class: 'wide' });
 
 export function RunsPage(): JSX.Element {
   const model = useModel();
@@ -20,6 +23,7 @@ export function RunsPage(): JSX.Element {
   const lines = [...(model.runList ?? [])].reverse();
   const [shown, more] = useFirstRows(lines, MAX_RUNS_LISTED, 'runs');
   const files = [...model.opened].filter(([, run]) => run.feed === null && !isMissing(run));
+  const metric = capital(sharedName(lines.map(({ kind }) => kind)));
   const toggle = (run: string): void =>
     setChosen(chosen.includes(run) ? chosen.filter((other) => other !== run) : [...chosen, run]);
   return (
@@ -31,46 +35,27 @@ export function RunsPage(): JSX.Element {
               Compare {quantity(chosen.length, 'runs')}
             </Link>
           )}
-          {model.hasRole('admin') && (
-            <Link to={{ view: 'new', like: '', data: '' }} class="button">
-              New run
-            </Link>
-          )}
+          <NewRunButton />
         </span>
       </Heading>
       {lines.length > 0 && (
         <section class="card" aria-label="Runs">
-          <div class="scroll" role="group" tabIndex={0} aria-label="Runs">
-            <table class="runs">
-              <thead>
-                <tr>
-                  <td class="wide" />
-                  <th scope="col">Run</th>
-                  <th scope="col">Status</th>
-                  <th scope="col" class="wide">
-                    Rounds
-                  </th>
-                  <th scope="col">{capital(sharedName(lines.map(({ kind }) => kind)))}</th>
-                  <th scope="col" class="wide">
-                    Users
-                  </th>
-                  <th scope="col">Started</th>
-                </tr>
-              </thead>
-              <tbody>
-                {shown.map((line) => (
-                  <Line
-                    key={line.run}
-                    line={line}
-                    now={model.now()}
-                    chosen={chosen.includes(line.run)}
-                    full={chosen.length >= MAX_RUNS}
-                    onToggle={() => toggle(line.run)}
-                  />
-                ))}
-              </tbody>
-            </table>
-          </div>
+          <Table
+            label="Runs"
+            class="runs"
+            head={[wide(null), 'Run', 'Status', wide('Rounds'), metric, wide('Users'), 'Started']}
+          >
+            {shown.map((line) => (
+              <Line
+                key={line.run}
+                line={line}
+                now={model.now()}
+                chosen={chosen.includes(line.run)}
+                full={chosen.length >= MAX_RUNS}
+                onToggle={() => toggle(line.run)}
+              />
+            ))}
+          </Table>
           {more}
         </section>
       )}
@@ -132,9 +117,18 @@ function Line(props: {
         {gain !== null && <small data-tone={gain >= 0 ? 'gain' : 'loss'}>{metric.change(gain)}</small>}
         {best !== null && best !== models && <small class="best">best: {roundName(best)}</small>}
       </td>
-      <td class="wide">{users.toLocaleString('en')}</td>
+      <td class="wide">{counted(users)}</td>
       <td title={new Date(started).toLocaleString()}>{duration((now - Date.parse(started)) / 1000)} ago</td>
     </tr>
+  );
+}
+
+function NewRunButton(): JSX.Element | null {
+  if (!useModel().hasRole('admin')) return null;
+  return (
+    <Link to={{ view: 'new', like: '', data: '' }} class="button">
+      New run
+    </Link>
   );
 }
 
@@ -148,11 +142,7 @@ function NoRuns(): JSX.Element {
           ? 'Start the first one. It takes about a minute.'
           : 'Runs appear here as soon as an administrator starts one.'}
       </p>
-      {model.hasRole('admin') && (
-        <Link to={{ view: 'new', like: '', data: '' }} class="button">
-          New run
-        </Link>
-      )}
+      <NewRunButton />
       <p class="lead">
         In a terminal: <code>fedbus run start --start-round</code>
       </p>

@@ -12,13 +12,7 @@ export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
   const settings = [...settingsOf(runStartOf(run))];
   return (
     <>
-      <Heading
-        breadcrumbs={[
-          ['Runs', { view: 'runs' }],
-          [name, { view: 'run', run: name }],
-        ]}
-        title="Settings"
-      >
+      <Heading title="Settings">
         <span class="actions">
           {model.hasRole('admin') && (
             <Link to={{ view: 'new', like: name, data: '' }}>New run with these settings</Link>

@@ -4,9 +4,9 @@ import { useState } from 'preact/hooks';
 import { duration } from '../../runs/timing';
 import type { SweepEntry, SweepRun, SweepState } from '../../schemas/generated/results';
 import { useModel } from '../context';
-import { NONE, quantity } from '../format';
-import { capital } from '../metric';
-import { Bar, Card, Chip, ExternalText, Heading } from '../parts/elements';
+import { capital, NONE, quantity } from '../format';
+import { Banner, Bar, Card, Chip, ExternalText, Heading } from '../parts/elements';
+import { Table } from '../parts/tables';
 import { openSweptRun } from '../served_sweep';
 
 /** Maximum number of rows, because a browser draws more of them slowly. The tables in the folder have all. */
@@ -22,11 +22,7 @@ export function SweepPage(): JSX.Element {
   return (
     <>
       <Heading title={state === null ? 'Sweep' : <ExternalText>{state.name}</ExternalText>} />
-      {problem !== '' && (
-        <p class="banner" data-kind="problem" role="alert">
-          {capital(problem)}.
-        </p>
-      )}
+      {problem !== '' && <Banner role="alert">{capital(problem)}.</Banner>}
       {sweep?.hasEnded && <Ended state={state} folder={sweep.folder} />}
       {state !== null && <Progress sweep={state} hasEnded={sweep!.hasEnded} />}
       {state !== null && <Results sweep={state} hasEnded={sweep!.hasEnded} />}
@@ -100,61 +96,15 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
   const { entries, dimensions } = sweep;
   const measures = shownMeasures(sweep);
   const isPercentage = (measure: Measure): boolean => measure !== 'loss' && sweep.is_percentage;
-  return (
-    <Card title="Results" id="results">
-      <div class="scroll" role="group" tabIndex={0} aria-label="Results">
-        <table>
-          <thead>
-            <tr>
-              {dimensions.map((name) => (
-                <th scope="col" class="names-rows" key={name}>
-                  {name}
-                </th>
-              ))}
-              {measures.map((measure) => (
-                <th scope="col" key={measure}>
-                  {capital(measureName(measure, sweep.metric))}
-                  {isPercentage(measure) && ' (%)'}
-                </th>
-              ))}
-              <th scope="col">Seeds</th>
-            </tr>
-          </thead>
-          <tbody>
-            {entries.slice(0, MAX_ROWS).map((entry) => (
-              <Row
-                key={entry.name}
-                entry={entry}
-                measures={measures}
-                isPercentage={isPercentage}
-                isOver={hasEnded || sweep.is_over}
-              />
-            ))}
-          </tbody>
-        </table>
-      </div>
-      <p class="lead">
-        Mean ± standard deviation over the finished seeds.{!hasEnded && ' A seed opens its run.'}
-        {entries.length > MAX_ROWS && ` The first ${MAX_ROWS} of ${entries.length} rows.`}
-      </p>
-    </Card>
-  );
-}
-
-function Row({
-  entry,
-  measures,
-  isPercentage,
-  isOver,
-}: {
-  entry: SweepEntry;
-  measures: readonly Measure[];
-  isPercentage: (measure: Measure) => boolean;
-  isOver: boolean;
-}): JSX.Element {
-  const { labels, runs, rounds } = entry;
-  return (
-    <tr>
+  const head = [
+    ...dimensions.map((text) => ({ text, class: 'names-rows' })),
+    ...measures.map(
+      (measure) => `${capital(measureName(measure, sweep.metric))}${isPercentage(measure) ? ' (%)' : ''}`,
+    ),
+    'Seeds',
+  ];
+  const row = ({ name, labels, runs, rounds }: SweepEntry): JSX.Element => (
+    <tr key={name}>
       {labels.map((label, at) => (
         <th scope="row" key={at}>
           <ExternalText>{label}</ExternalText>
@@ -166,11 +116,22 @@ function Row({
       <td>
         {runs.map((run) => (
           <Fragment key={run.seed}>
-            <Seed run={run} rounds={rounds} isOver={isOver} />{' '}
+            <Seed run={run} rounds={rounds} isOver={hasEnded || sweep.is_over} />{' '}
           </Fragment>
         ))}
       </td>
     </tr>
+  );
+  return (
+    <Card title="Results" id="results">
+      <Table label="Results" head={head}>
+        {entries.slice(0, MAX_ROWS).map(row)}
+      </Table>
+      <p class="lead">
+        Mean ± standard deviation over the finished seeds.{!hasEnded && ' A seed opens its run.'}
+        {entries.length > MAX_ROWS && ` The first ${MAX_ROWS} of ${entries.length} rows.`}
+      </p>
+    </Card>
   );
 }
 

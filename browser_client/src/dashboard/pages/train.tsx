@@ -11,7 +11,7 @@ import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
 import { byteSize, percent, toDecimals } from '../format';
 import { metricOf } from '../metric';
-import { Bar, Card, Chip, Heading, Link, Metric } from '../parts/elements';
+import { Banner, Bar, Card, Chip, Figure, Heading, Link, Problem } from '../parts/elements';
 import { Gallery } from '../parts/gallery';
 
 export function TrainPage(): JSX.Element {
@@ -54,16 +54,14 @@ export function TrainPage(): JSX.Element {
         </span>
       </Heading>
       {isForbidden && (
-        <p class="banner" data-kind="problem">
+        <Banner>
           Your token allows watching runs, but not training. Ask the operator for a training token:{' '}
           <code>fedbus token create --role train</code>
-        </p>
+        </Banner>
       )}
-      {(problem !== '' || (participation?.view.problem ?? '') !== '') && (
-        <p class="banner" data-kind="problem" id="problem" role="alert">
-          {problem || participation!.view.problem}
-        </p>
-      )}
+      <Banner id="problem" role="alert">
+        {problem || (participation?.view.problem ?? '')}
+      </Banner>
       {running && participation.screen.problem !== '' && isPhone() && (
         <p class="lead" id="screen">
           Keep the screen on: a locked phone stops training. {participation.screen.problem}
@@ -124,15 +122,8 @@ function BeforeFirstTask(props: { participation: Participation | null; isIdle: b
 }
 
 /** Show the progress and the examples of one task in this tab. */
-export function TaskPanel({
-  view,
-  held,
-  isIdle,
-}: {
-  view: ClientView;
-  held: ActiveTask;
-  isIdle: boolean;
-}): JSX.Element {
+export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: boolean }): JSX.Element {
+  const { view, held, isIdle } = props;
   const { progress } = held;
   const { exhibit, tokenizer, classes, select, kind, own } = held.contents!;
   const share = held.stage === 'uploading' ? 1 : (progress?.share ?? 0);
@@ -144,10 +135,10 @@ export function TaskPanel({
       <p class="phase">{describeClient(view, isIdle)}</p>
       <Bar label="Progress of the task" share={share} />
       <dl class="figures small">
-        <Metric value={String(view.done)} label={view.done === 1 ? 'task completed' : 'tasks completed'} />
-        <Metric value={String(progress?.trained_images ?? 0)} label="training examples in this task" />
-        <Metric value={toDecimals(progress?.loss ?? null, 3)} label="loss" />
-        <Metric
+        <Figure value={String(view.done)} label={view.done === 1 ? 'task completed' : 'tasks completed'} />
+        <Figure value={String(progress?.trained_images ?? 0)} label="training examples in this task" />
+        <Figure value={toDecimals(progress?.loss ?? null, 3)} label="loss" />
+        <Figure
           value={total === 0 ? '–' : percent(sent / total)}
           label={total === 0 ? 'no upload' : `of ${byteSize(total)} uploaded`}
         />
@@ -271,11 +262,7 @@ function Invitation(): JSX.Element {
           </p>
         </>
       )}
-      {problem !== '' && (
-        <p class="problem" role="alert">
-          {problem}
-        </p>
-      )}
+      <Problem>{problem}</Problem>
     </Card>
   );
 }

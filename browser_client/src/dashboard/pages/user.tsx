@@ -16,44 +16,29 @@ import { augment } from '../../training/augment';
 import { type Exhibit, taskTypeOf } from '../../training/kind';
 import { selectExamples } from '../../training/selection';
 import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections } from '../context';
-import { ageOf, byteSize, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
+import { ageOf, byteSize, counted, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
 import { metricOf } from '../metric';
 import type { OpenRun } from '../model';
 import { LineChart } from '../parts/charts';
-import { Card, Chip, ExternalText, Heading, Link, Metric } from '../parts/elements';
+import { Banner, Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
 import { classNameOf, Gallery, ImageCanvas } from '../parts/gallery';
 import { EventList } from './events';
 
 /** Smallest number of losses that a chart shows. */
 const MIN_POINTS = 3;
 
-export function UserPage({
-  run,
-  round: roundNumber,
-  user,
-}: {
-  run: OpenRun;
-  round: number;
-  user: string;
-}): JSX.Element {
+export function UserPage(props: { run: OpenRun; round: number; user: string }): JSX.Element {
+  const { run, round: roundNumber, user } = props;
   const { view } = run.playback;
   const name = useRunName();
   const round = view.rounds.get(roundNumber);
   const task = round?.tasks.get(user);
   const sections = useSections(3);
-  const breadcrumbs = [
-    ['Runs', { view: 'runs' }],
-    [name, { view: 'run', run: name }],
-    [`Round ${roundNumber}`, { view: 'round', run: name, round: roundNumber }],
-  ] as const;
   if (round === undefined || task === undefined) {
     return (
-      <>
-        <Heading breadcrumbs={breadcrumbs} title={user} />
-        <p class="lead">
-          {view.started_at === null ? 'Loading the run …' : `${user} has no task in round ${roundNumber}.`}
-        </p>
-      </>
+      <Notice title={user}>
+        {view.started_at === null ? 'Loading the run …' : `${user} has no task in round ${roundNumber}.`}
+      </Notice>
     );
   }
   const assignedIn = roundNumber - task.staleness;
@@ -64,7 +49,7 @@ export function UserPage({
   const later = task.submitted_at === null ? laterRound(view, roundNumber, user) : undefined;
   return (
     <>
-      <Heading breadcrumbs={breadcrumbs} title={user}>
+      <Heading title={user}>
         <Chip kind={state}>{state}</Chip>
         {view.attackers.has(user) && <Chip kind="attack">hostile</Chip>}
         <span class="soft">
@@ -78,9 +63,9 @@ export function UserPage({
         </span>
       </Heading>
       {task.code !== null && (
-        <p class="banner" data-kind="problem" id="why">
+        <Banner id="why">
           <b>An update was rejected:</b> <ExternalText>{task.reason}</ExternalText> <code>{task.code}</code>
-        </p>
+        </Banner>
       )}
       {task.staleness > 0 && (
         <p class="lead" id="late">
@@ -113,7 +98,7 @@ export function UserPage({
       )}
       {sections > 2 && (
         <Card title="Events">
-          <EventList run={name} entries={eventsOf(run, assignedIn, user)} />
+          <EventList entries={eventsOf(run, assignedIn, user)} />
         </Card>
       )}
     </>
@@ -140,18 +125,15 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
   return (
     <dl class="figures">
       {metricOf(run.playback.view.kind).hasClasses && (
-        <Metric
+        <Figure
           value={isSubmitted && !own ? `${task.mismatched_images} of ${task.images}` : '–'}
           label="misclassified examples"
         />
       )}
-      <Metric
-        value={isSubmitted ? task.trained_images.toLocaleString('en') : '–'}
-        label={processedLabel(runStartOf(run))}
-      />
-      <Metric value={waited === null ? '–' : formatSeconds(waited)} label="waiting time for a client" />
-      <Metric value={isSubmitted ? formatSeconds(task.predict_s + task.train_s) : '–'} label="computation time" />
-      <Metric value={update === null ? '–' : byteSize(update.update.size)} label="size of the uploaded update" />
+      <Figure value={isSubmitted ? counted(task.trained_images) : '–'} label={processedLabel(runStartOf(run))} />
+      <Figure value={waited === null ? '–' : formatSeconds(waited)} label="waiting time for a client" />
+      <Figure value={isSubmitted ? formatSeconds(task.predict_s + task.train_s) : '–'} label="computation time" />
+      <Figure value={update === null ? '–' : byteSize(update.update.size)} label="size of the uploaded update" />
     </dl>
   );
 }

@@ -8,9 +8,10 @@ import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
 import type { RunView } from '../../runs/run_view';
 import { duration, formatSeconds } from '../../runs/timing';
 import type { Score } from '../../schemas/generated/events';
-import { toDecimals } from '../format';
-import { capital, metricOf, thingsOf } from '../metric';
+import { capital, toDecimals } from '../format';
+import { metricOf, thingsOf } from '../metric';
 import { Card, Choice } from './elements';
+import { Head } from './tables';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 
@@ -31,6 +32,8 @@ const TIME_STEPS = [
   ...[1, 2, 3, 6, 12].map((hours) => hours * HOUR),
   ...STEPS.map((days) => days * DAY),
 ];
+/** Height of a chart without its legend, in pixels. */
+const HEIGHT = 200;
 /** Smallest distance between two ticks with a time such as "1 h 30 min", in pixels. */
 const TIME_TICK_SPACE = 75;
 /** Width of the y axis, and of a character of its values, in pixels. Longer values make the axis wider. */
@@ -39,20 +42,19 @@ const CHARACTER_WIDTH = 7;
 
 interface Props {
   readonly title: string;
-  /** Name of the x axis, such as `round`. */
+  /** Name of the x axis, such as `round`. The values of the axis `time` are seconds. */
   readonly xLabel: string;
-  /** The axis whose values are seconds, if there is one. */
-  readonly seconds?: 'x' | 'y' | undefined;
+  /** True if the y values are seconds. */
+  readonly hasSeconds?: boolean;
   readonly curves: readonly Curve[];
   /** Format a y value. */
   readonly format: (value: number) => string;
-  readonly height?: number;
   /** End of the x axis, which may be beyond the last point. */
   readonly end?: number | undefined;
 }
 
 export function LineChart(props: Props): JSX.Element {
-  const { title, xLabel, seconds, curves, format, end } = props;
+  const { title, xLabel, curves, format, end } = props;
   const container = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot | null>(null);
   const data = aligned(curves, end);
@@ -69,9 +71,7 @@ export function LineChart(props: Props): JSX.Element {
       chart.current = new uPlot(options(props, element), latest.current as uPlot.AlignedData, element);
     };
     draw();
-    const observer = new ResizeObserver(() =>
-      chart.current?.setSize({ width: element.clientWidth, height: props.height ?? 200 }),
-    );
+    const observer = new ResizeObserver(() => chart.current?.setSize({ width: element.clientWidth, height: HEIGHT }));
     observer.observe(element);
     scheme.addEventListener('change', draw);
     return () => {
@@ -86,24 +86,15 @@ export function LineChart(props: Props): JSX.Element {
   return (
     <figure class="chart">
       <figcaption>{title}</figcaption>
-      <div ref={container} aria-hidden="true" style={{ minHeight: `${(props.height ?? 200) + 26}px` }} />
+      <div ref={container} aria-hidden="true" style={{ minHeight: `${HEIGHT + 26}px` }} />
       <div class="unseen">
         <table>
           <caption>{title}</caption>
-          <thead>
-            <tr>
-              <th scope="col">{xLabel}</th>
-              {curves.map(({ name }) => (
-                <th scope="col" key={name}>
-                  {name}
-                </th>
-              ))}
-            </tr>
-          </thead>
+          <Head columns={[xLabel, ...curves.map(({ name }) => name)]} />
           <tbody>
             {data[0]!.slice(0, 200).map((x, at) => (
               <tr key={x}>
-                <th scope="row">{seconds === 'x' ? formatSeconds(x!) : x}</th>
+                <th scope="row">{xLabel === 'time' ? formatSeconds(x!) : x}</th>
                 {data.slice(1).map((column, index) => (
                   <td key={index}>{column[at] === null || column[at] === undefined ? '' : format(column[at])}</td>
                 ))}
@@ -131,7 +122,7 @@ export function aligned(curves: readonly Curve[], end?: number): (number | null)
   return [sorted, ...columns];
 }
 
-function options({ curves, xLabel, seconds, format, height }: Props, element: HTMLElement): uPlot.Options {
+function options({ curves, xLabel, hasSeconds, format }: Props, element: HTMLElement): uPlot.Options {
   const style = getComputedStyle(element);
   const colour = (name: string): string => style.getPropertyValue(`--${name}`);
   const font = `12px ${style.fontFamily}`;
@@ -143,7 +134,7 @@ function options({ curves, xLabel, seconds, format, height }: Props, element: HT
   };
   return {
     width: element.clientWidth || 300,
-    height: height ?? 200,
+    height: HEIGHT,
     ms: 1,
     cursor: { points: { size: 8 }, drag: { x: false, y: false } },
     legend: { live: true },
@@ -154,15 +145,15 @@ function options({ curves, xLabel, seconds, format, height }: Props, element: HT
         ...axis,
         grid: { show: false },
         size: 26,
-        ...(seconds === 'x'
+        ...(xLabel === 'time'
           ? { incrs: TIME_STEPS, space: TIME_TICK_SPACE, values: (_, splits) => splits.map(tickTime) }
           : { incrs: STEPS }),
       },
       {
         ...axis,
-        ...(seconds === 'y' ? { incrs: TIME_STEPS } : {}),
+        ...(hasSeconds ? { incrs: TIME_STEPS } : {}),
         values: (_, splits) =>
-          splits.map(seconds === 'y' ? tickTime : format).map((text, at, all) => (text === all[at - 1] ? '' : text)),
+          splits.map(hasSeconds ? tickTime : format).map((text, at, all) => (text === all[at - 1] ? '' : text)),
         size: (_, values) =>
           Math.max(Y_AXIS_WIDTH, ...(values ?? []).map((text) => CHARACTER_WIDTH * String(text).length)),
       },
@@ -170,7 +161,7 @@ function options({ curves, xLabel, seconds, format, height }: Props, element: HT
     series: [
       {
         label: xLabel,
-        value: (_, x) => (x === null || x === undefined ? '–' : seconds === 'x' ? formatSeconds(x) : String(x)),
+        value: (_, x) => (x === null || x === undefined ? '–' : xLabel === 'time' ? formatSeconds(x) : String(x)),
       },
       ...curves.map(({ name, colour: named, dashed }) => ({
         label: name,
@@ -225,7 +216,6 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
       <LineChart
         title={`${name} by ${axis}`}
         xLabel={axis}
-        seconds={axis === 'time' ? 'x' : undefined}
         end={end}
         format={format}
         curves={[

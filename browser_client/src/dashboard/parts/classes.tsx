@@ -13,8 +13,9 @@ import {
   mostFrequent,
   pointsGained,
 } from '../../runs/details';
-import { percent } from '../format';
+import { counted, percent } from '../format';
 import { Card, Choice, ExternalText } from './elements';
+import { Table } from './tables';
 
 /** Maximum number of classes in a table or confusion matrix. More would make it too long. */
 export const MAX_CLASSES = 24;
@@ -31,48 +32,39 @@ export function Classes({ details }: { details: ClassResults }): JSX.Element {
   return (
     <Card title="Accuracy by class" id="classes" class={widthFor(shown.length)}>
       <p class="lead">
-        {better.length} of {all.length} classes got <b data-tone="gain">better</b>,{' '}
-        {worse.length > 0 ? (
-          <>
-            {worse.length} got <b data-tone="loss">worse</b>
-          </>
-        ) : (
-          'none got worse'
-        )}
-        . The ring marks the base model, the dot the latest model.
+        {better.length} of {all.length} classes <GotBetter worse={worse.length} />. The ring marks the base model, the
+        dot the latest model.
         {baseline !== null &&
           ` For comparison: a model that always predicts "${baseline.name}" has an accuracy of ${percent(baseline.share, 1)}.`}
         {shown.length < all.length && ` The table shows the ${shown.length} most frequent classes.`}
       </p>
-      <table class="classes">
-        <thead class="unseen">
-          <tr>
-            <th scope="col">Class</th>
-            <th scope="col">Accuracy of the base model and the latest model</th>
-            <th scope="col">Change in percentage points</th>
-          </tr>
-        </thead>
-        <tbody>
-          {[...shown]
-            .sort((a, b) => pointsGained(b) - pointsGained(a))
-            .map((change) => (
-              <ClassRow key={change.index} change={change} />
-            ))}
-        </tbody>
-      </table>
+      <Table
+        class="classes"
+        isHeadUnseen
+        head={['Class', 'Accuracy of the base model and the latest model', 'Change in percentage points']}
+      >
+        {[...shown].sort((a, b) => pointsGained(b) - pointsGained(a)).map(classRow)}
+      </Table>
     </Card>
   );
 }
 
-function ClassRow({ change }: { change: ClassChange }): JSX.Element {
-  const { name, examples, base, final } = change;
+function classRow({ index, name, examples, base, final }: ClassChange): JSX.Element {
   const detail = `${examples} held-out examples`;
   return (
-    <AccuracyRow before={base} after={final} title={detail} detail={` of ${detail}`}>
+    <AccuracyRow key={index} before={base} after={final} title={detail} detail={` of ${detail}`}>
       <ExternalText>{name}</ExternalText>
     </AccuracyRow>
   );
 }
+
+/** End a sentence about how many classes or users improved. */
+export const GotBetter = ({ worse }: { worse: number }): JSX.Element => (
+  <>
+    got <b data-tone="gain">better</b>, {worse > 0 ? counted(worse) : 'none'} got{' '}
+    {worse > 0 ? <b data-tone="loss">worse</b> : 'worse'}
+  </>
+);
 
 interface AccuracyRowProps {
   /** Accuracy as a fraction of 1. */
@@ -121,6 +113,20 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
   const shown = mostFrequent(changes(details), MAX_CLASSES);
   const rows = details[model].confusion;
   const title = hasClasses ? 'Confusion matrix' : 'True and estimated values';
+  const cell = (truth: ClassChange, { index, name }: ClassChange): JSX.Element => {
+    const count = rows[truth.index]?.[index] ?? 0;
+    const share = count / Math.max(1, truth.examples);
+    return (
+      <td
+        key={index}
+        data-kind={index === truth.index ? 'right' : 'wrong'}
+        style={{ '--share': share.toFixed(3) }}
+        title={`${truth.name} predicted as ${name}: ${count} of ${truth.examples}`}
+      >
+        {share >= 0.005 ? Math.round(100 * share) : ''}
+      </td>
+    );
+  };
   return (
     <Card
       title={title}
@@ -141,55 +147,18 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
           : 'Each row is a range of true values, each column a range of estimates.'}{' '}
         Numbers are percentages of the row's held-out examples.
       </p>
-      <div class="scroll" role="group" tabIndex={0} aria-label={title}>
-        <table class="confusion">
-          <thead>
-            <tr>
-              <td />
-              {shown.map(({ index, name }) => (
-                <th scope="col" key={index}>
-                  <span>{name}</span>
-                </th>
-              ))}
-            </tr>
-          </thead>
-          <tbody>
-            {shown.map((row) => (
-              <ConfusionRow key={row.index} row={row} columns={shown} counts={rows[row.index] ?? []} />
-            ))}
-          </tbody>
-        </table>
-      </div>
+      <Table
+        label={title}
+        class="confusion"
+        head={[{ text: null }, ...shown.map(({ name }) => ({ text: <span>{name}</span> }))]}
+      >
+        {shown.map((truth) => (
+          <tr key={truth.index}>
+            <th scope="row">{truth.name}</th>
+            {shown.map((predicted) => cell(truth, predicted))}
+          </tr>
+        ))}
+      </Table>
     </Card>
-  );
-}
-
-function ConfusionRow({
-  row,
-  columns,
-  counts,
-}: {
-  row: ClassChange;
-  columns: readonly ClassChange[];
-  counts: readonly number[];
-}): JSX.Element {
-  return (
-    <tr>
-      <th scope="row">{row.name}</th>
-      {columns.map(({ index, name }) => {
-        const share = (counts[index] ?? 0) / Math.max(1, row.examples);
-        const kind = index === row.index ? 'right' : 'wrong';
-        return (
-          <td
-            key={index}
-            data-kind={kind}
-            style={{ '--share': share.toFixed(3) }}
-            title={`${row.name} predicted as ${name}: ${counts[index] ?? 0} of ${row.examples}`}
-          >
-            {share >= 0.005 ? Math.round(100 * share) : ''}
-          </td>
-        );
-      })}
-    </tr>
   );
 }

@@ -1,5 +1,7 @@
 /** The elements that all views are made of: headings, cards, figures, links, buttons and messages. */
 import type { ComponentChildren, JSX } from 'preact';
+import { useModel, useRunName } from '../context';
+import { counted } from '../format';
 import { hrefOf, type Route } from '../route';
 
 export const Chip = ({ kind, children }: { kind: string; children: ComponentChildren }): JSX.Element => (
@@ -8,39 +10,32 @@ export const Chip = ({ kind, children }: { kind: string; children: ComponentChil
   </span>
 );
 
-export const Link = ({
-  to,
-  children,
-  ...rest
-}: {
-  to: Route;
-  children: ComponentChildren;
-  class?: string;
-  'aria-current'?: 'page';
-  'aria-label'?: string;
-}): JSX.Element => (
-  <a href={hrefOf(to)} {...rest}>
-    {children}
-  </a>
+export const Link = ({ to, ...rest }: { to: Route } & Omit<JSX.IntrinsicElements['a'], 'href'>): JSX.Element => (
+  <a href={hrefOf(to)} {...(rest as object)} />
 );
 
-/** A value with its label. */
-export function Metric({
-  value,
-  label,
-  tone,
-}: {
-  value: ComponentChildren;
-  label: string;
-  tone?: 'gain' | 'loss' | undefined;
-}): JSX.Element {
+/** A value with its label. A number is a count. */
+export function Figure(props: { value: ComponentChildren; label: string; tone?: 'loss' }): JSX.Element {
+  const { value, label, tone } = props;
   return (
     <div class="figure">
-      <dd data-tone={tone}>{value}</dd>
+      <dd data-tone={tone}>{typeof value === 'number' ? counted(value) : value}</dd>
       <dt>{label}</dt>
     </div>
   );
 }
+
+/** A message about a failure, which screen readers announce. An empty text shows nothing. */
+export const Problem = ({ children }: { children: ComponentChildren }): JSX.Element | null =>
+  children === '' ? null : (
+    <p class="problem" role="alert">
+      {children}
+    </p>
+  );
+
+/** A problem that concerns a whole view. An empty text shows nothing. */
+export const Banner = (props: { id?: string; role?: 'alert'; children: ComponentChildren }): JSX.Element | null =>
+  props.children === '' ? null : <p class="banner" data-kind="problem" {...props} />;
 
 /** A progress bar, filled up to `share`. A line at `mark` shows a target, such as the quorum. Both are from 0 to 1. */
 export function Bar({ label, share, mark }: { label: string; share: number; mark?: number }): JSX.Element {
@@ -80,17 +75,14 @@ export function Card(props: {
   );
 }
 
-/** The heading of a view, with links to the views above it. */
-export function Heading(props: {
-  breadcrumbs?: readonly (readonly [string, Route])[];
-  title: ComponentChildren;
-  children?: ComponentChildren;
-}): JSX.Element {
+/** The heading of the current view, with links to the views above it. */
+export function Heading({ title, children }: { title: ComponentChildren; children?: ComponentChildren }): JSX.Element {
+  const above = viewsAbove(useModel().route, useRunName());
   return (
     <div class="heading">
-      {props.breadcrumbs !== undefined && (
+      {above.length > 0 && (
         <nav aria-label="Breadcrumbs" class="way">
-          {props.breadcrumbs.map(([name, to]) => (
+          {above.map(([name, to]) => (
             <span key={name}>
               <Link to={to}>{name}</Link>
             </span>
@@ -98,12 +90,31 @@ export function Heading(props: {
         </nav>
       )}
       <div class="title">
-        <h1 tabIndex={-1}>{props.title}</h1>
-        {props.children}
+        <h1 tabIndex={-1}>{title}</h1>
+        {children}
       </div>
     </div>
   );
 }
+
+/** Return the views above this one with their names. `run` is empty while the view has no loaded run. */
+function viewsAbove(route: Route, run: string): readonly (readonly [string, Route])[] {
+  if (route.view === 'own') return [['Take part', { view: 'train' }]];
+  if (['runs', 'sweep', 'train', 'unknown'].includes(route.view)) return [];
+  const above: (readonly [string, Route])[] = [['Runs', { view: 'runs' }]];
+  if (run !== '' && route.view !== 'run') above.push([run, { view: 'run', run }]);
+  if (run !== '' && route.view === 'user')
+    above.push([`Round ${route.round}`, { view: 'round', run, round: route.round }]);
+  return above;
+}
+
+/** A view that has only a message. */
+export const Notice = ({ title, children }: { title: string; children: ComponentChildren }): JSX.Element => (
+  <>
+    <Heading title={title} />
+    <p class="lead">{children}</p>
+  </>
+);
 
 /** Text from events, clients or files. Its writing direction does not affect the text around it. */
 export const ExternalText = ({ children }: { children: string }): JSX.Element => <bdi>{children}</bdi>;

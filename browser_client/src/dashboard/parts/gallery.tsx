@@ -7,8 +7,10 @@ import { parseTokenizer } from '../../texts/tokenizer';
 import type { Exhibit } from '../../training/kind';
 import { imageAt, type Images } from '../../training/safetensors';
 import { useLoaded, useModel, useTableOrigin } from '../context';
+import { counted } from '../format';
 import { shownColumns, type TableOrigin, UNKNOWN_ORIGIN } from '../units';
 import { ExternalText } from './elements';
+import { Head } from './tables';
 
 /** Examples shown at first. On a phone, more of them would push the rest of the view out of sight. */
 const SHOWN_FIRST: Readonly<Record<Exhibit['type'], number>> = {
@@ -33,7 +35,7 @@ interface Props {
   /** Predicted class index of each example. While predicting, the list is shorter than `labels`. */
   readonly predictions: readonly number[];
   /** False if the labels are quantities. An estimate is then neither right nor wrong. */
-  readonly hasClasses?: boolean;
+  readonly hasClasses: boolean;
   /** Render more content for the example at an index. */
   readonly children?: (at: number) => ComponentChildren;
 }
@@ -49,7 +51,7 @@ interface Shown {
 }
 
 export function Gallery(props: Props): JSX.Element {
-  const { run, classes, labels, predictions, hasClasses = true, children } = props;
+  const { run, classes, labels, predictions, hasClasses, children } = props;
   const exhibit = useReadable(run, props.tokenizer, props.exhibit);
   const [all, setAll] = useState(false);
   const { value } = useTableOrigin('rows' in exhibit ? run : null);
@@ -76,7 +78,7 @@ export function Gallery(props: Props): JSX.Element {
       )}
       {labels.length > first && (
         <button type="button" class="quiet" aria-expanded={all} onClick={() => setAll(!all)}>
-          {all ? `Show the first ${first}` : `Show all ${labels.length.toLocaleString('en')}`}
+          {all ? `Show the first ${first}` : `Show all ${counted(labels.length)}`}
         </button>
       )}
     </>
@@ -94,21 +96,16 @@ function RowTable(props: { rows: WithRows['rows']; origin: TableOrigin; shown: r
   const { rows, origin, shown } = props;
   const columns = useMemo(() => shownColumns(rows.size, origin), [rows.size, origin]);
   const omitted = columns.length - MAX_COLUMNS;
+  const head = [
+    origin.schema?.label.name ?? 'label',
+    'prediction',
+    ...columns.slice(0, MAX_COLUMNS).map(({ name }) => ({ text: <ExternalText>{name}</ExternalText> })),
+    omitted > 0 && `${counted(omitted)} more columns`,
+  ];
   return (
     <div class="scroll">
       <table class="rows" aria-label="The user's examples">
-        <thead>
-          <tr>
-            <th scope="col">{origin.schema?.label.name ?? 'label'}</th>
-            <th scope="col">prediction</th>
-            {columns.slice(0, MAX_COLUMNS).map(({ name }) => (
-              <th key={name} scope="col">
-                <ExternalText>{name}</ExternalText>
-              </th>
-            ))}
-            {omitted > 0 && <th scope="col">{omitted.toLocaleString('en')} more columns</th>}
-          </tr>
-        </thead>
+        <Head columns={head} />
         <tbody>
           {shown.map((example) => {
             const values = rows.data.subarray(example.index * rows.size, (example.index + 1) * rows.size);
@@ -186,7 +183,7 @@ function useReadable(run: string, tokenizer: Ref | null, exhibit: Exhibit): Read
   });
   return useMemo(() => {
     if (!('tokens' in exhibit)) return exhibit;
-    const describe = (ids: readonly number[]): string => `a text of ${ids.length.toLocaleString('en')} tokens`;
+    const describe = (ids: readonly number[]): string => `a text of ${counted(ids.length)} tokens`;
     return { type: 'texts', texts: exhibit.tokens.map(toText?.of ?? describe) };
   }, [exhibit, toText]);
 }

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Playback } from '../../runs/playback';
 import { useModel } from '../context';
-import { runTime } from '../format';
+import { counted, runTime } from '../format';
 
 /** Factors of the replay's speed. The highest are for simulated runs, which can take days of virtual time. */
 const SPEEDS = [1, 5, 20, 100, 1_000, 10_000];
@@ -96,7 +96,7 @@ export function Scrubber({ playback }: { playback: Playback }): JSX.Element | nu
       <output aria-live="off">
         {shownTime}
         <small>
-          {position.toLocaleString('en')} / {entries.length.toLocaleString('en')}
+          {counted(position)} / {counted(entries.length)}
         </small>
       </output>
       <label>

@@ -1,6 +1,58 @@
 /** Tables and lists, and two ways to shorten long ones, which browsers draw slowly. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { counted } from '../format';
+
+/** The heading of a column: its text, or the content and attributes of its cell. A null text is no heading. */
+type ColumnHeading = string | { readonly text: ComponentChildren; readonly title?: string; readonly class?: string };
+
+interface TableProps {
+  /** The headings. Those that are false are left out. */
+  readonly head: readonly (ColumnHeading | false)[];
+  /** True if only screen readers need the headings. */
+  readonly isHeadUnseen?: boolean;
+  readonly class?: string;
+  readonly style?: Readonly<Record<string, number>>;
+  /** With this name for screen readers, the table scrolls if it is too wide, and with `isTall` also if it is long. */
+  readonly label?: string;
+  readonly isTall?: boolean;
+  /** The rows. */
+  readonly children: ComponentChildren;
+}
+
+export function Table({ head, isHeadUnseen, label, isTall, children, ...rest }: TableProps): JSX.Element {
+  const table = (
+    <table {...rest}>
+      <Head columns={head} isUnseen={isHeadUnseen ?? false} />
+      <tbody>{children}</tbody>
+    </table>
+  );
+  if (label === undefined) return table;
+  return (
+    <div class={isTall ? 'scroll tall' : 'scroll'} role="group" tabIndex={0} aria-label={label}>
+      {table}
+    </div>
+  );
+}
+
+export function Head({ columns, isUnseen }: { columns: TableProps['head']; isUnseen?: boolean }): JSX.Element {
+  const cell = (column: ColumnHeading | false): ComponentChildren => {
+    if (column === false) return null;
+    const { text, ...rest } = typeof column === 'string' ? { text: column } : column;
+    return text === null ? (
+      <td {...rest} />
+    ) : (
+      <th scope="col" {...rest}>
+        {text}
+      </th>
+    );
+  };
+  return (
+    <thead class={isUnseen ? 'unseen' : undefined}>
+      <tr>{columns.map(cell)}</tr>
+    </thead>
+  );
+}
 
 /**
  * Return the first `most` rows, and the button to show all or fewer. A short table has no button.
@@ -15,7 +67,7 @@ export function useFirstRows<T>(
   if (rows.length <= most) return [rows, null];
   const button = (
     <button type="button" class="quiet more" aria-expanded={all} onClick={() => setAll(!all)}>
-      {all ? `Show ${most} ${nouns}` : `Show all ${rows.length.toLocaleString('en')} ${nouns}`}
+      {all ? `Show ${most} ${nouns}` : `Show all ${counted(rows.length)} ${nouns}`}
     </button>
   );
   return [all ? rows : rows.slice(0, most), button];

@@ -1,13 +1,10 @@
 /** Show each user of a round as a coloured cell. It draws on a canvas, because there may be ten thousand users. */
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { type Cell, percent, STATE_MEANINGS, USER_STATES, type UserState } from '../format';
-
-interface Props {
-  /** Pass a new array whenever a cell has changed. */
-  readonly cells: readonly Cell[];
-  readonly onOpen: (user: string) => void;
-}
+import type { RoundView } from '../../runs/round_view';
+import { runStartOf, useModel, useRunName } from '../context';
+import { type Cell, counted, percent, STATE_MEANINGS, USER_STATES, userCells, type UserState } from '../format';
+import type { OpenRun } from '../model';
 
 interface Grid {
   readonly columns: number;
@@ -30,7 +27,11 @@ export function gridFor(count: number, width: number): Grid {
   return { columns: Math.max(1, Math.floor((width + 1) / (MIN_SIDE + 1))), side: MIN_SIDE, gap: 1 };
 }
 
-export function UserGrid({ cells, onOpen }: Props): JSX.Element {
+/** Show the users of a round, or all users of the run if `round` is null. */
+export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
+  const [model, name] = [useModel(), useRunName()];
+  const { view, version } = run.playback;
+  const cells = useMemo(() => userCells(view, round, runStartOf(run)), [version, round?.round]);
   const canvas = useRef<HTMLCanvasElement>(null);
   const [width, setWidth] = useState(0);
   const [at, setAt] = useState<number | null>(null);
@@ -54,7 +55,7 @@ export function UserGrid({ cells, onOpen }: Props): JSX.Element {
   };
   const open = (index: number | null): void => {
     const user = index === null ? undefined : cells[index]?.user;
-    if (user) onOpen(user);
+    if (user && round !== null) model.go({ view: 'user', run: name, round: round.round, user });
   };
   const steps: Readonly<Record<string, number>> = {
     ArrowLeft: -1,
@@ -92,12 +93,12 @@ export function UserGrid({ cells, onOpen }: Props): JSX.Element {
       <ul class="key">
         {counts.map(([state, count]) => (
           <li key={state} data-state={state} title={STATE_MEANINGS[state]}>
-            {count.toLocaleString('en')} {state}
+            {counted(count)} {state}
           </li>
         ))}
         {hostile > 0 && (
           <li data-state="hostile" title="users who attack the run, as its settings ask">
-            {hostile.toLocaleString('en')} hostile
+            {counted(hostile)} hostile
           </li>
         )}
       </ul>

@@ -7,10 +7,11 @@ import type { RunView } from '../../runs/run_view';
 import { needsMeasurement, summaryOf, userResults } from '../../runs/user_results';
 import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/generated/results';
 import { useLoaded, useRunName } from '../context';
-import { percent, quantity, signedPoints } from '../format';
+import { counted, percent, quantity, signedPoints } from '../format';
 import type { OpenRun } from '../model';
-import { AccuracyRow } from './classes';
+import { AccuracyRow, GotBetter } from './classes';
 import { Card, ExternalText, Link } from './elements';
+import { Table } from './tables';
 
 const MEASURED_ON: Readonly<Record<UserSummary['measured_on'], string>> = {
   'held-back': 'the examples that the run held back from each user',
@@ -80,51 +81,31 @@ function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
   return (
     <Card title="Accuracy by user" id="user-results">
       <p class="lead">
-        {better.toLocaleString('en')} of {quantity(users, 'users')} got <b data-tone="gain">better</b>,{' '}
-        {worse > 0 ? (
-          <>
-            {worse.toLocaleString('en')} got <b data-tone="loss">worse</b>
-          </>
-        ) : (
-          'none got worse'
-        )}
-        . Measured on {MEASURED_ON[summary.measured_on]}.
-        {summary.personal && ' After the run, each user has a personal model.'}
+        {counted(better)} of {quantity(users, 'users')} <GotBetter worse={worse} />. Measured on{' '}
+        {MEASURED_ON[summary.measured_on]}.{summary.personal && ' After the run, each user has a personal model.'}
         {wrong > 0 && ` The run made ${percent(wrong)} of their labels wrong on purpose.`}
         {hostile > 0 && ` ${quantity(hostile, 'hostile users')} left out.`}
         {unmeasured > 0 && ` ${quantity(unmeasured, 'users')} without a result.`}
       </p>
       <Histogram summary={summary} />
-      <div class="scroll" role="group" tabIndex={0} aria-label="Means and spread">
-        <table>
-          <thead>
-            <tr>
-              <td />
-              <th scope="col">Base</th>
-              <th scope="col">Round {summary.round}</th>
-              <th scope="col">Points</th>
+      <Table label="Means and spread" head={[{ text: null }, 'Base', `Round ${summary.round}`, 'Points']}>
+        {ROWS.map(([key, name]) => {
+          const [first, last] = [before[key] as number, after[key] as number];
+          return (
+            <tr key={key}>
+              <th
+                scope="row"
+                title={key === 'weighted_mean' ? 'Weighted by the numbers of labelled examples' : undefined}
+              >
+                {name}
+              </th>
+              <td>{percent(first, 1)}</td>
+              <td>{percent(last, 1)}</td>
+              <td>{signedPoints(100 * (last - first))}</td>
             </tr>
-          </thead>
-          <tbody>
-            {ROWS.map(([key, name]) => {
-              const [first, last] = [before[key] as number, after[key] as number];
-              return (
-                <tr key={key}>
-                  <th
-                    scope="row"
-                    title={key === 'weighted_mean' ? 'Weighted by the numbers of labelled examples' : undefined}
-                  >
-                    {name}
-                  </th>
-                  <td>{percent(first, 1)}</td>
-                  <td>{percent(last, 1)}</td>
-                  <td>{signedPoints(100 * (last - first))}</td>
-                </tr>
-              );
-            })}
-          </tbody>
-        </table>
-      </div>
+          );
+        })}
+      </Table>
     </Card>
   );
 }
@@ -164,20 +145,15 @@ function Lowest({ summary, view }: { summary: UserSummary; view: RunView }): JSX
         The ring marks the base model, the dot{' '}
         {summary.personal ? "the user's personal model" : `that of round ${summary.round}`}.
       </p>
-      <table class="classes">
-        <thead class="unseen">
-          <tr>
-            <th scope="col">User</th>
-            <th scope="col">Accuracy with the base model and the newest model</th>
-            <th scope="col">Change in percentage points</th>
-          </tr>
-        </thead>
-        <tbody>
-          {lowest.map((user) => (
-            <UserRow key={user.user} result={user} view={view} />
-          ))}
-        </tbody>
-      </table>
+      <Table
+        class="classes"
+        isHeadUnseen
+        head={['User', 'Accuracy with the base model and the newest model', 'Change in percentage points']}
+      >
+        {lowest.map((user) => (
+          <UserRow key={user.user} result={user} view={view} />
+        ))}
+      </Table>
     </Card>
   );
 }
