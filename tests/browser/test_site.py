@@ -53,7 +53,7 @@ async def test_every_page_but_decisions_is_in_the_navigation() -> None:
 
 
 async def test_the_colours_are_those_of_the_dashboard() -> None:
-    ours, dashboard = SITE / "site.css", ROOT / "browser_client" / "src" / "dashboard" / "style.css"
+    ours, dashboard = SITE / "site.css", ROOT / "browser_client" / "src" / "dashboard" / "styles" / "base.css"
     colours = set(re.findall(r"--[\w-]+: light-dark\(.*?\);", ours.read_text()))
     assert len(colours) > 5
     assert colours <= set(re.findall(r"--[\w-]+: light-dark\(.*?\);", dashboard.read_text()))

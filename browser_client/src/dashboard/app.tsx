@@ -253,7 +253,7 @@ function TabChip(): JSX.Element {
     const { current } = participation.view;
     const share = current?.stage === 'uploading' ? 1 : (current?.progress?.share ?? 0);
     return (
-      <Link to={{ view: 'train' }} class="tab">
+      <Link to={{ view: 'train' }}>
         <Chip kind={participation.state}>
           {current === null ? (
             <>

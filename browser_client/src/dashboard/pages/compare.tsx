@@ -12,7 +12,7 @@ import { metricOf, sharedName, sharedText } from '../metric';
 import { isMissing, type OpenRun } from '../model';
 import { AxisChoice, type Curve, LineChart } from '../parts/charts';
 import { MAX_CLASSES } from '../parts/classes';
-import { Banner, Card, Heading, Link } from '../parts/elements';
+import { Banner, Card, Heading, Link, markedIn } from '../parts/elements';
 import { Table, useFirstRows } from '../parts/tables';
 
 /** Maximum number of runs in a comparison, because there are six curve colours that are easy to distinguish. */
@@ -31,7 +31,7 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
       <Heading title="Compare runs" />
       <div class="tools">
         {shown.map((name) => (
-          <span class="chosen" key={name} data-colour={available.indexOf(name)}>
+          <span class="chosen" key={name} style={markedIn(`run-${available.indexOf(name)}`)}>
             <Link to={{ view: 'run', run: name }}>{name}</Link>
             <Link to={{ view: 'compare', runs: without(name) }}>
               <span aria-hidden="true">×</span>
@@ -141,7 +141,7 @@ function ByRun(props: {
   names: readonly string[];
   rows: readonly (readonly [string, readonly ComponentChildren[]])[];
 }): JSX.Element {
-  const head = [props.first, ...props.names.map((text, at) => ({ text, 'data-colour': at }))];
+  const head = [props.first, ...props.names.map((text, at) => ({ text, style: markedIn(`run-${at}`) }))];
   return (
     <Table label={props.label} class="by-run" style={{ '--runs': props.names.length }} head={head}>
       {props.rows.map(([name, cells]) => (

@@ -24,7 +24,7 @@ import { runStartOf, useModel, useRunName, useSections } from '../context';
 import { ageOf, quantity, stateOf, toSignificant } from '../format';
 import { errorText, metricOf, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
-import { Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
+import { Card, Chip, ExternalText, Figure, Heading, Link, markedIn, Notice } from '../parts/elements';
 import { LongList, Table, useFirstRows } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import type { Route } from '../route';
@@ -145,7 +145,7 @@ function StageDurations({ round }: { round: RoundView }): JSX.Element | null {
   const total = finished.reduce((sum, [, stageSeconds]) => sum + stageSeconds, 0);
   if (total === 0) return null;
   return (
-    <div class="stretches">
+    <div>
       <div class="parts" aria-hidden="true">
         {finished.map(([name, stageSeconds]) => (
           <i key={name} data-part={name} style={{ width: `${(100 * stageSeconds) / total}%` }} />
@@ -276,7 +276,11 @@ function Timeline({ task, from, to, link }: { task: TaskView; from: number; to: 
   return (
     <Link to={link} class="fall">
       <b>{task.user}</b>
-      <span class="dot" data-state={state} title={task.code === null ? state : `${state}: ${task.code}`} />
+      <span
+        class="dot"
+        style={markedIn(`user-${state}`)}
+        title={task.code === null ? state : `${state}: ${task.code}`}
+      />
       <span class="track">
         {rejected === null ? part('waited', assigned, began ?? to) : part('refused', assigned, rejected)}
         {submitted !== null && part('predicted', began!, Math.max(began!, trainingStart))}

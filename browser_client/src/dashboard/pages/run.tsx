@@ -226,7 +226,6 @@ function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null })
   return (
     <Card
       title={`Round ${round.round}`}
-      class="current"
       aside={<Link to={{ view: 'round', run: name, round: round.round }}>Round details</Link>}
     >
       <Quorum run={run} round={round} />

@@ -135,7 +135,7 @@ function NewRunButton(): JSX.Element | null {
 function NoRuns(): JSX.Element {
   const model = useModel();
   return (
-    <Card title="No runs yet" class="empty">
+    <Card title="No runs yet">
       <p>
         A run trains one model on the data of many users, round by round.{' '}
         {model.hasRole('admin')

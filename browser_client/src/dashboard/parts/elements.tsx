@@ -171,3 +171,6 @@ export function FileButton({ label, isFolder = false, accept, onChoose }: FileBu
     </label>
   );
 }
+
+/** Return the style that gives the mark of an element a colour. `name` is a CSS variable without its dashes. */
+export const markedIn = (name: string): Readonly<Record<string, string>> => ({ '--here': `var(--${name})` });

@@ -5,6 +5,7 @@ import type { RoundView } from '../../runs/round_view';
 import { runStartOf, useModel, useRunName } from '../context';
 import { type Cell, counted, percent, STATE_MEANINGS, USER_STATES, userCells, type UserState } from '../format';
 import type { OpenRun } from '../model';
+import { markedIn } from './elements';
 
 interface Grid {
   readonly columns: number;
@@ -92,12 +93,12 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
       </p>
       <ul class="key">
         {counts.map(([state, count]) => (
-          <li key={state} data-state={state} title={STATE_MEANINGS[state]}>
+          <li key={state} style={markedIn(`user-${state}`)} title={STATE_MEANINGS[state]}>
             {counted(count)} {state}
           </li>
         ))}
         {hostile > 0 && (
-          <li data-state="hostile" title="users who attack the run, as its settings ask">
+          <li style={markedIn('user-hostile')} title="users who attack the run, as its settings ask">
             {counted(hostile)} hostile
           </li>
         )}
