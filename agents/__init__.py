@@ -30,6 +30,10 @@ publishes ``run.finished``.
 separate processes. The code that makes their decisions is in ``fedbus.agents.core``, as functions and state machines
 without I/O. The event stream and the object store hold the whole state of a run, so an agent that was killed reads the
 events again and continues.
+
+``fedbus.agents.runtime.driver.Driver`` carries out the decisions of steps 3 to 5, 7 and 8, for live agents, simulations
+and replays. A new phase of a round is an event, and a rule in ``RunState`` or ``RoundState``: ``decide`` returns the
+event, and ``fold`` applies it.
 """
 
 if __name__ == "agents":

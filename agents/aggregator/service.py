@@ -48,7 +48,7 @@ class Aggregator(LiveAgent):
     def __init__(self, bus: Bus) -> None:
         super().__init__(bus, "aggregator")
         self._updates = DistributedAggregation(bus, self._add, self._follower.wake)
-        self._progress = _ProgressListener(bus, self._heard_progress)
+        self._progress = _ProgressListener(bus, self._note_progress)
         self._runs: dict[str, RunAggregation] = {}
         self._open: dict[RoundAggregation, datetime] = {}
         """The rounds without a model or failure, each with the time of its first event.
@@ -121,9 +121,9 @@ class Aggregator(LiveAgent):
             self._progress.wait_for(run)
         else:
             # The messages so far were sent before this aggregator started. A round must not fail for lack of them.
-            self._heard_progress(run)
+            self._note_progress(run)
 
-    def _heard_progress(self, run: str) -> None:
+    def _note_progress(self, run: str) -> None:
         for aggregation in self._open:
             if aggregation.state.run == run:
                 aggregation.state.has_progress = True
@@ -210,18 +210,18 @@ class _ProgressListener:
     one run at a time, and only until the first one arrives.
 
     Args:
-        heard: called with the name of a run after a client of the run has reported progress.
+        on_progress: called with the name of a run after a client of the run has reported progress.
     """
 
-    def __init__(self, bus: Bus, heard: Callable[[str], object]) -> None:
+    def __init__(self, bus: Bus, on_progress: Callable[[str], object]) -> None:
         self._bus = bus
-        self._heard = heard
+        self._on_progress = on_progress
         self._wanted: set[str] = set()
         self._changed = asyncio.Event()
         self._waiting: dict[str, asyncio.Task[None]] = {}
 
     def wait_for(self, run: str) -> None:
-        """Call ``heard`` once, as soon as a client of the run reports progress."""
+        """Call ``on_progress`` once, as soon as a client of the run reports progress."""
         self._wanted.add(run)
         self._changed.set()
 
@@ -246,7 +246,7 @@ class _ProgressListener:
                 break
         self._wanted.discard(run)
         self._waiting.pop(run, None)
-        self._heard(run)
+        self._on_progress(run)
 
 
 async def serve(bus: Bus, stop: asyncio.Event) -> None:

@@ -34,7 +34,7 @@ class HeldOutScorer:
     def __init__(
         self,
         engine: Engine,
-        kind: TaskType,
+        task_type: TaskType,
         examples: Tensor,
         labels: NDArray[np.int64],
         *,
@@ -43,7 +43,7 @@ class HeldOutScorer:
     ) -> None:
         self.classes = classes
         self._engine = engine
-        self._kind = kind
+        self._task_type = task_type
         self._examples = examples
         self._features: dict[int, Tensor] = {}
         """The inputs of the trainable layers for the first batches, by the index of their first example."""
@@ -51,7 +51,11 @@ class HeldOutScorer:
         others = labels != backdoor
         self._patched = (
             HeldOutScorer(
-                engine, kind, with_patch(examples[others]), np.full(others.sum(), backdoor, np.int64), classes=classes
+                engine,
+                task_type,
+                with_patch(examples[others]),
+                np.full(others.sum(), backdoor, np.int64),
+                classes=classes,
             )
             if backdoor is not None and others.any()
             else None
@@ -60,7 +64,7 @@ class HeldOutScorer:
 
     async def scores(self, parameters: NDArray[np.float32]) -> ModelScores:
         """Return the scores of the model with these trainable parameters."""
-        scores = self._kind.scores(await self.outputs(parameters), self.labels)
+        scores = self._task_type.scores(await self.outputs(parameters), self.labels)
         return scores if self._patched is None else _with_backdoor(scores, await self._patched.scores(parameters))
 
     async def outputs(self, parameters: NDArray[np.float32]) -> NDArray[np.float32]:
@@ -72,7 +76,7 @@ class HeldOutScorer:
     def scores_now(self, parameters: NDArray[np.float32]) -> ModelScores:
         """Return the same as ``scores``, without an event loop."""
         self._engine.begin(parameters, None)
-        scores = self._kind.scores(np.concatenate(list(map(self._predict, self._starts))), self.labels)
+        scores = self._task_type.scores(np.concatenate(list(map(self._predict, self._starts))), self.labels)
         return scores if self._patched is None else _with_backdoor(scores, self._patched.scores_now(parameters))
 
     @property
@@ -82,16 +86,16 @@ class HeldOutScorer:
     @cached_property
     def _batch(self) -> int:
         values: int = self._examples[0].size
-        return max(1, min(BATCH_VALUES // values, self._kind.at_once))
+        return max(1, min(BATCH_VALUES // values, self._task_type.at_once))
 
     def _predict(self, start: int) -> NDArray[np.float32]:
         features = self._features.get(start)
         if features is None:
-            features = self._engine.features(self._kind.inputs(self._examples[start : start + self._batch]))
+            features = self._engine.features(self._task_type.inputs(self._examples[start : start + self._batch]))
             if features.nbytes * (len(self._features) + 1) <= KEPT_BYTES:
                 self._features[start] = features
         # Keep only the outputs that are scored. For text, those at all positions would take gigabytes.
-        return self._kind.output_slice(self._engine.predict(features))
+        return self._task_type.output_slice(self._engine.predict(features))
 
 
 def _with_backdoor(scores: ModelScores, patched: ModelScores) -> ModelScores:

@@ -165,11 +165,11 @@ class Evaluator:
         except ValidationError as error:
             raise EvaluationError(f"the run's manifest or dataset is malformed: {describe_error(error)}") from None
         try:
-            kind = open_task_type(started.config.kind, manifest.model)
+            task_type = open_task_type(started.config.kind, manifest.model)
             choice = choose(offered=manifest.offered)
         except (TaskTypeUnknownError, EngineUnavailableError) as error:
             raise EvaluationError(error.message, hint=error.hint) from None
-        examples, labels = kind.decode(await self._bus.objects.get(dataset.held_out))
+        examples, labels = task_type.decode(await self._bus.objects.get(dataset.held_out))
         if labels is None or not len(labels) or not 0 <= labels.min() <= labels.max() < len(manifest.model.classes):
             raise EvaluationError("the held-out images have no labels, or labels outside the model's classes")
         if manifest.model.classes != dataset.classes:
@@ -182,7 +182,7 @@ class Evaluator:
             if not paths[role].exists():
                 await self._bus.objects.fetch_to(file.ref, paths[role])
         engine = await asyncio.to_thread(open_remembering, manifest, paths, choice=choice)
-        return HeldOutScorer(engine, kind, examples, labels, classes=dataset.classes, backdoor=dataset.backdoor)
+        return HeldOutScorer(engine, task_type, examples, labels, classes=dataset.classes, backdoor=dataset.backdoor)
 
 
 def _keep(kept: OrderedDict[K, V], key: K, value: V, most: int) -> None:

@@ -32,7 +32,6 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import DEFAULT_TYPE, Objects
-from fedbus.bus.objects.reader import SMALL
 from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
@@ -254,6 +253,9 @@ def _mapped_arrays() -> Iterator[NewArray]:
 
     Arrays above 4 MiB are memory-mapped files, which are deleted at the end of the block.
     """
+    # Imported here, because a replay needs no NATS client.
+    from fedbus.bus.objects.reader import SMALL
+
     with contextlib.ExitStack() as stack:
         folders: list[Path] = []
 

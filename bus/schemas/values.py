@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import BaseModel, ConfigDict, Field, StringConstraints
 
@@ -31,6 +31,17 @@ class Frozen(BaseModel):
     """Base of immutable values on the bus. It rejects unknown fields, and numbers that JSON cannot represent."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
+
+
+def optional(default: object, description: str, **limits: Any) -> Any:
+    """Return a field that JSON omits while it has its default, so that earlier versions can read the rest.
+
+    Args:
+        limits: pydantic's limits, such as ``ge``.
+    """
+    # Some values compare equal to None.
+    is_default = (lambda value: value is None) if default is None else (lambda value: value == default)
+    return Field(default, description=description, exclude_if=is_default, **limits)
 
 
 class Ref(Frozen):

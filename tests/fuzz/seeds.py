@@ -33,7 +33,6 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import (
-    DroppedImage,
     ModelEvaluated,
     ModelPublished,
     RoundClosed,
@@ -43,7 +42,7 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     UpdateRejected,
 )
-from fedbus.agents.core.schemas.results import Score, UpdateMetrics
+from fedbus.agents.core.schemas.results import DroppedImage, Score, UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.envelope import new_event

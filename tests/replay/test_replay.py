@@ -22,7 +22,6 @@ from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
-    OpenRun,
     OpenRunsCheckpoint,
     RoundClosed,
     RoundPlanned,
@@ -31,7 +30,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.results import OpenRun, Score
 from fedbus.agents.tools.analysis.replay import ROLES, Replay, Role, replay_run
 from fedbus.agents.tools.cli.main import app
 from fedbus.bus.recording.files import Recording

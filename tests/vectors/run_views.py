@@ -15,7 +15,6 @@ from typing import Any
 
 from fedbus.agents.core.rounds.state import attempt_of
 from fedbus.agents.core.schemas.events import (
-    DroppedImage,
     ModelEvaluated,
     ModelPublished,
     Payload,
@@ -29,7 +28,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.views.pace import time_left
 from fedbus.agents.core.views.run import RunView

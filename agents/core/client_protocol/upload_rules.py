@@ -12,6 +12,7 @@ import numpy as np
 from fedbus.agents.core.client_protocol.messages import ProtocolError
 from fedbus.agents.core.learning.encodings import STATE_ENCODING, Buffer, encoded_size, update_norm
 from fedbus.agents.core.learning.selection import account
+from fedbus.agents.core.rounds.state import code_of
 from fedbus.agents.core.schemas.events import RejectionCode, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -203,9 +204,7 @@ def check_update(data: Buffer, expected: Expected) -> float:
     try:
         norm = update_norm(data, encoding, expected.parameters, largest=bound)
     except FedbusError as error:
-        known = ("size", "nonfinite", "magnitude")
-        code: RejectionCode = error.code if error.code in known else "shape"  # type: ignore[assignment]
-        raise UpdateRefusedError(code, error.message) from None
+        raise UpdateRefusedError(code_of(error), error.message) from None
     if problem := norm_problem(norm, expected.config):
         raise UpdateRefusedError("norm", problem)
     return norm

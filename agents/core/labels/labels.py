@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from fedbus.agents.core.labels.matching import LabelMatcher, Matched
-from fedbus.agents.core.schemas.events import DroppedImage, ImagesLabelled, RunStarted
+from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
+from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_dataset import UserShard
 
 _MAX_ANSWER = 500

@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fedbus.agents.core.schemas.events import MAX_OPEN_RUNS, OpenRun, OpenRunsCheckpoint, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import MAX_OPEN_RUNS, OpenRunsCheckpoint, RunFinished, RunStarted
+from fedbus.agents.core.schemas.results import OpenRun
 from fedbus.bus.schemas.envelope import Stored
 
 SETTLE_EVERY = 50

@@ -15,7 +15,19 @@ from pydantic import AwareDatetime, Field
 
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
-from fedbus.agents.core.schemas.results import LARGEST_LOSS, Count, Halves, Loss, Score, UpdateMetrics, UploadTimings
+from fedbus.agents.core.schemas.results import (
+    LARGEST_LOSS,
+    Count,
+    DroppedImage,
+    ForkedFrom,
+    Halves,
+    Loss,
+    OpenRun,
+    Score,
+    Simulated,
+    UpdateMetrics,
+    UploadTimings,
+)
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, RunConfig
 from fedbus.agents.core.schemas.run_dataset import PartitionName, RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles, TaskSpec
@@ -36,13 +48,13 @@ from fedbus.bus.schemas.payload import (
 from fedbus.bus.schemas.values import (
     MAX_IMAGES_PER_USER,
     MAX_SIMULATED_USERS,
-    Frozen,
     Name,
     Ref,
     RefWithin,
     RoundNumber,
     Sha256,
     ShortText,
+    optional,
 )
 
 LABELLER, DISPATCHER, AGGREGATOR, EVALUATOR = map(new_role, ("labeller", "dispatcher", "aggregator", "evaluator"))
@@ -52,8 +64,7 @@ dispatcher does not publish the event."""
 FROM_IMAGES = 0
 """Value of ``TaskAssigned.seed`` with which an image has the same augmented copies in every task.
 
-Clients then also repeat the images that the model predicts right. That is quick, because these tasks have frozen
-layers."""
+Clients then also repeat the images that the model predicts right, which is quick with these tasks' frozen layers."""
 RunToken = Annotated[Name, Token("name of the run")]
 RoundToken = Annotated[RoundNumber, Token("number of the round; 0 is the base model alone")]
 UserToken = Annotated[Name, Token("name of the user")]
@@ -76,36 +87,6 @@ class UserPayload(RoundPayload):
     user: UserToken = Field(description="name of the user whose examples the task trains on")
 
 
-class Simulated(Frozen):
-    """How a run was simulated, instead of being trained by clients."""
-
-    devices: ShortText = Field(
-        default="",
-        description="the users' devices, which decide in virtual time which updates are late or lost; empty: none is",
-    )
-
-
-class ForkedFrom(Frozen):
-    """The run and round whose model a forked run continues.
-
-    Round 1 of the forked run has the seeds, the selected users and the learning rate of the round after ``round``.
-    Without other settings, it therefore repeats the rest of the original run.
-    """
-
-    run: Name = Field(description="name of the original run")
-    round: int = Field(ge=0, le=10_000, description="round of the original run whose model is the base model")
-    earlier_rounds: int = Field(
-        default=0,
-        ge=0,
-        le=1_000_000,
-        description="if the original run was forked too: the rounds before its first one",
-        exclude_if=lambda rounds: not rounds,
-    )
-    server_state: Ref | None = Field(
-        default=None, description="vectors that the strategy kept from that round, such as momenta"
-    )
-
-
 class RunStarted(Payload):
     """A run was created. The event holds its settings and refers to its dataset, training artifacts and base model.
 
@@ -125,45 +106,19 @@ class RunStarted(Payload):
     )
     base_model: Ref = Field(description="raw little-endian float32: trainable parameters in manifest order")
     users: int = Field(ge=1, le=MAX_SIMULATED_USERS, description="number of users in the dataset")
-    partition: PartitionName | None = Field(
-        default=None,
-        description="how the examples were partitioned across users; a copy from the dataset, which only some readers "
+    partition: PartitionName | None = optional(
+        None,
+        "how the examples were partitioned across users; a copy from the dataset, which only some readers "
         "of this event may fetch",
-        exclude_if=lambda partition: partition is None,
     )
-    simulated: Simulated | None = Field(
-        default=None,
-        description="set if the run was simulated in one process",
-        exclude_if=lambda simulated: simulated is None,
+    simulated: Simulated | None = optional(None, "set if the run was simulated in one process")
+    attackers: Annotated[tuple[Name, ...], Field(max_length=MAX_ATTACKERS)] = optional(
+        (), "names of the hostile users, if the run has an attack"
     )
-    attackers: Annotated[tuple[Name, ...], Field(max_length=MAX_ATTACKERS)] = Field(
-        default=(),
-        description="names of the hostile users, if the run has an attack",
-        exclude_if=lambda names: not names,
+    classes: int | None = optional(
+        None, "number of classes; set only for the attack label-flip, whose labels depend on it", ge=2, le=10_000
     )
-    classes: int | None = Field(
-        default=None,
-        ge=2,
-        le=10_000,
-        description="number of classes; set only for the attack label-flip, whose labels depend on it",
-        exclude_if=lambda classes: classes is None,
-    )
-    forked_from: ForkedFrom | None = Field(
-        default=None,
-        description="set if the run continues another one from one of its rounds",
-        exclude_if=lambda forked: forked is None,
-    )
-
-
-class DroppedImage(Frozen):
-    """An example that got no label, and the reason."""
-
-    index: int = Field(ge=0, lt=MAX_IMAGES_PER_USER, description="position among the user's examples, from 0")
-    reason: Literal["unknown", "not_a_class", "ambiguous", "refused", "failed"] = Field(
-        description="unknown: the model could not tell; not_a_class: its answer matches no class; ambiguous: its "
-        "answer matches several; refused: it declined to answer; failed: there is no usable answer"
-    )
-    answer: ShortText = Field(default="", description="the model's answer, possibly shortened")
+    forked_from: ForkedFrom | None = optional(None, "set if the run continues another one from one of its rounds")
 
 
 class ImagesLabelled(Payload):
@@ -224,12 +179,11 @@ class RoundPlanned(RoundPayload):
         description="JSON object: the TaskSpec that every task of the round shares"
     )
     users: int = Field(ge=1, le=MAX_SIMULATED_USERS, description="number of selected users, each with one task")
-    carried: int = Field(
-        default=0,
+    carried: int = optional(
+        0,
+        "only in asynchronous runs: open tasks of earlier rounds, whose updates can count in this one",
         ge=0,
         le=MAX_SIMULATED_USERS,
-        description="only in asynchronous runs: open tasks of earlier rounds, whose updates can count in this one",
-        exclude_if=lambda tasks: tasks == 0,
     )
     quorum: int = Field(ge=1, le=MAX_SIMULATED_USERS, description="accepted updates that close the round")
     learning_rate: float = Field(gt=0, description="learning rate of the clients in this round")
@@ -240,11 +194,8 @@ class RoundPlanned(RoundPayload):
     server_state: Ref | None = Field(
         default=None, description="vectors that the strategy kept from the previous round, such as momenta"
     )
-    largest_value: Annotated[float, Field(gt=0)] | None = Field(
-        default=None,
-        description="largest magnitude that a value of an update may have; with it, the sum of all updates cannot "
-        "overflow",
-        exclude_if=lambda value: value is None,
+    largest_value: Annotated[float, Field(gt=0)] | None = optional(
+        None, "largest magnitude that a value of an update may have; with it, the sum of all updates cannot overflow"
     )
 
     @property
@@ -271,18 +222,13 @@ class TaskAssigned(UserPayload):
         description="seed of the task's random augmentations and batch order; 0: the copies of an image are drawn from "
         "the image itself",
     )
-    epochs: int | None = Field(
-        default=None,
-        ge=1,
-        le=100,
-        description="only for stragglers: passes over the selected examples, in place of those of the spec",
-        exclude_if=lambda epochs: epochs is None,
+    epochs: int | None = optional(
+        None, "only for stragglers: passes over the selected examples, in place of those of the spec", ge=1, le=100
     )
-    state: Annotated[Ref | RefWithin | None, BULK] = Field(
-        default=None,
-        description="raw little-endian float32: the user's state after their previous task, if the run keeps one; "
+    state: Annotated[Ref | RefWithin | None, BULK] = optional(
+        None,
+        "raw little-endian float32: the user's state after their previous task, if the run keeps one; "
         "null: there is none yet",
-        exclude_if=lambda ref: ref is None,
     )
 
 
@@ -297,25 +243,14 @@ class UpdateSubmitted(UserPayload):
     base_model: Sha256 = Field(description="SHA-256 of the model that the client trained from")
     update: Ref | RefWithin = Field(description="the encoded update, as an object or as a part of one")
     encoding: str = Field(max_length=32, description="encoding of the update's values, such as float32")
-    state: Annotated[Ref | RefWithin | None, BULK] = Field(
-        default=None,
-        description="raw little-endian float32: the user's new state, if the run keeps one",
-        exclude_if=lambda ref: ref is None,
+    state: Annotated[Ref | RefWithin | None, BULK] = optional(
+        None, "raw little-endian float32: the user's new state, if the run keeps one"
     )
     metrics: UpdateMetrics = Field(description="measurements of the client")
     client: Name = Field(description="name of the client that trained the task")
     engine: str = Field(max_length=64, description="training engine of the client, with version and platform")
-    norm: float | None = Field(
-        default=None,
-        ge=0,
-        description="L2 norm of the update, computed by the gateway",
-        exclude_if=lambda norm: norm is None,
-    )
-    times: UploadTimings | None = Field(
-        default=None,
-        description="milestones of the task, measured by the gateway",
-        exclude_if=lambda times: times is None,
-    )
+    norm: float | None = optional(None, "L2 norm of the update, computed by the gateway", ge=0)
+    times: UploadTimings | None = optional(None, "milestones of the task, measured by the gateway")
 
     @property
     def client_kind(self) -> EngineKind:
@@ -375,10 +310,8 @@ class RoundExtended(RoundPayload):
         ge=1, le=MAX_EXTENSIONS, description="number of the extension; 1 is the round's first"
     )
     deadline: AwareDatetime = Field(description="the new deadline")
-    progress: bool = Field(
-        default=False,
-        description="whether clients made progress since the deadline before; the run does not limit such extensions",
-        exclude_if=lambda progress: not progress,
+    progress: bool = optional(
+        False, "whether clients made progress since the deadline before; the run does not limit such extensions"
     )
 
 
@@ -409,11 +342,10 @@ class RoundFailed(RoundPayload):
     TYPE = "round.failed"
     PUBLISHERS = (DISPATCHER, AGGREGATOR)
     reason: ShortText = Field(description="the reason as a sentence")
-    code: Literal["strategy_failed", "strategy_result", "object_missing", "object_corrupt"] | None = Field(
-        default=None,
-        description="set if the strategy failed, or an object that the model is made from is missing or corrupt; a "
+    code: Literal["strategy_failed", "strategy_result", "object_missing", "object_corrupt"] | None = optional(
+        None,
+        "set if the strategy failed, or an object that the model is made from is missing or corrupt; a "
         "round that was closed can fail only with a code",
-        exclude_if=lambda code: code is None,
     )
 
 
@@ -433,11 +365,8 @@ class ModelPublished(RoundPayload):
         description="raw little-endian float32: the vectors that the strategy keeps for the next round, one after the "
         "other",
     )
-    clip_norm: float | None = Field(
-        default=None,
-        gt=0,
-        description="L2 norm to which larger updates were scaled down, if the run clips to the median norm",
-        exclude_if=lambda norm: norm is None,
+    clip_norm: float | None = optional(
+        None, "L2 norm to which larger updates were scaled down, if the run clips to the median norm", gt=0
     )
 
 
@@ -464,16 +393,10 @@ class ModelEvaluated(RoundPayload):
     images: int = Field(ge=1, description="number of held-out examples")
     base: Score = Field(description="score of the run's base model")
     updated: Score = Field(description="score of the evaluated model")
-    base_halves: Halves | None = Field(
-        default=None,
-        description="scores of the base model on each half of the held-out examples; null if there are too few",
-        exclude_if=lambda halves: halves is None,
+    base_halves: Halves | None = optional(
+        None, "scores of the base model on each half of the held-out examples; null if there are too few"
     )
-    updated_halves: Halves | None = Field(
-        default=None,
-        description="the same for the evaluated model",
-        exclude_if=lambda halves: halves is None,
-    )
+    updated_halves: Halves | None = optional(None, "the same for the evaluated model")
     details: Ref = Field(description="JSON object: accuracy by class and confusion matrix of both models")
 
 
@@ -497,13 +420,6 @@ class RunFinished(Payload):
     reason: ShortText = Field(default="", description="the reason as a sentence, if there is one")
     rounds: int = Field(ge=0, description="number of rounds that have a model")
     final_model: Ref | None = Field(default=None, description="newest model of the run, if it is known")
-
-
-class OpenRun(Frozen):
-    """A run that has not ended."""
-
-    run: Name = Field(description="name of the run")
-    sequence: int = Field(ge=1, description="stream sequence of its run.started")
 
 
 class OpenRunsCheckpoint(Payload):

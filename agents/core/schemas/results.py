@@ -1,4 +1,4 @@
-"""Measurements of clients, the gateway and the evaluator, as events contain them."""
+"""The values that events contain: measurements of clients, the gateway and the evaluator, and facts about runs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import FailFast, Field
 
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen, Name, Ref, ShortText, optional
 
 LARGEST_LOSS = 1e4
 """Upper limit for the loss of one example in nats, because JSON has no infinity for a model that diverged."""
@@ -33,30 +33,20 @@ class UpdateMetrics(Frozen):
     trained_images: Count = Field(description="examples trained on; each epoch and augmented copy counts")
     loss_first: Loss | None = Field(default=None, description="mean cross-entropy of the first training step, nats")
     loss_last: Loss | None = Field(default=None, description="mean cross-entropy of the last training step, nats")
-    losses: Annotated[tuple[Loss | None, ...], Field(max_length=MAX_LOSSES), FailFast()] = Field(
-        default=(),
-        description="mean cross-entropy of each training step, nats; of more than 64 steps, 64 evenly spread ones; "
+    losses: Annotated[tuple[Loss | None, ...], Field(max_length=MAX_LOSSES), FailFast()] = optional(
+        (),
+        "mean cross-entropy of each training step, nats; of more than 64 steps, 64 evenly spread ones; "
         "null if it is not finite",
-        exclude_if=lambda losses: not losses,
     )
-    fetch_s: Seconds | None = Field(
-        default=None,
-        description="seconds that the client needed to fetch the task's objects and to open an engine",
-        exclude_if=lambda seconds: seconds is None,
+    fetch_s: Seconds | None = optional(
+        None, "seconds that the client needed to fetch the task's objects and to open an engine"
     )
     predict_s: Seconds = Field(default=0.0, description="seconds in which the client predicted the examples")
     train_s: Seconds = Field(default=0.0, description="seconds in which the client trained")
-    own_examples: bool = Field(
-        default=False,
-        description="true if the client trained on its own examples instead of the task's; it reports no predictions "
-        "then",
-        exclude_if=lambda own: not own,
+    own_examples: bool = optional(
+        False, "true if the client trained on its own examples instead of the task's; it reports no predictions then"
     )
-    platform: Platform | None = Field(
-        default=None,
-        description="kind of the client: a browser tab or a native process",
-        exclude_if=lambda platform: platform is None,
-    )
+    platform: Platform | None = optional(None, "kind of the client: a browser tab or a native process")
 
 
 class UploadTimings(Frozen):
@@ -87,25 +77,18 @@ class Score(Frozen):
         description="mean cross-entropy, nats; for a quantity the mean squared error in standard deviations of the "
         "quantity",
     )
-    mean_absolute_error: float | None = Field(
-        default=None,
-        ge=0,
-        description="only if the label is a quantity: mean absolute error in its unit",
-        exclude_if=lambda error: error is None,
+    mean_absolute_error: float | None = optional(
+        None, "only if the label is a quantity: mean absolute error in its unit", ge=0
     )
-    backdoor: float | None = Field(
-        default=None,
+    backdoor: float | None = optional(
+        None,
+        "only in runs with a backdoor: fraction of the held-out images of other classes that the model "
+        "takes for the target class if they have the patch",
         ge=0,
         le=1,
-        description="only in runs with a backdoor: fraction of the held-out images of other classes that the model "
-        "takes for the target class if they have the patch",
-        exclude_if=lambda rate: rate is None,
     )
-    negative_r2: float | None = Field(
-        default=None,
-        lt=0,
-        description="only if R² is negative: its value. Earlier versions did not record it",
-        exclude_if=lambda r2: r2 is None,
+    negative_r2: float | None = optional(
+        None, "only if R² is negative: its value. Earlier versions did not record it", lt=0
     )
 
     @property
@@ -119,3 +102,47 @@ class Halves(Frozen):
 
     selection: Score = Field(description="score on the half on which the best round is selected")
     report: Score = Field(description="score on the other half, which took no part in the selection")
+
+
+class Simulated(Frozen):
+    """How a run was simulated, instead of being trained by clients."""
+
+    devices: ShortText = Field(
+        default="",
+        description="the users' devices, which decide in virtual time which updates are late or lost; empty: none is",
+    )
+
+
+class ForkedFrom(Frozen):
+    """The run and round whose model a forked run continues.
+
+    Round 1 of the forked run has the seeds, the selected users and the learning rate of the round after ``round``.
+    Without other settings, it therefore repeats the rest of the original run.
+    """
+
+    run: Name = Field(description="name of the original run")
+    round: int = Field(ge=0, le=10_000, description="round of the original run whose model is the base model")
+    earlier_rounds: int = optional(
+        0, "if the original run was forked too: the rounds before its first one", ge=0, le=1_000_000
+    )
+    server_state: Ref | None = Field(
+        default=None, description="vectors that the strategy kept from that round, such as momenta"
+    )
+
+
+class DroppedImage(Frozen):
+    """An example that got no label, and the reason."""
+
+    index: int = Field(ge=0, lt=MAX_IMAGES_PER_USER, description="position among the user's examples, from 0")
+    reason: Literal["unknown", "not_a_class", "ambiguous", "refused", "failed"] = Field(
+        description="unknown: the model could not tell; not_a_class: its answer matches no class; ambiguous: its "
+        "answer matches several; refused: it declined to answer; failed: there is no usable answer"
+    )
+    answer: ShortText = Field(default="", description="the model's answer, possibly shortened")
+
+
+class OpenRun(Frozen):
+    """A run that has not ended."""
+
+    run: Name = Field(description="name of the run")
+    sequence: int = Field(ge=1, description="stream sequence of its run.started")

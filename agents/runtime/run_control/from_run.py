@@ -12,7 +12,6 @@ from pathlib import Path
 
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import (
-    ForkedFrom,
     ModelPublished,
     RoundClosed,
     RoundPlanned,
@@ -20,7 +19,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.results import ForkedFrom, Score
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import Settings, flat

@@ -15,8 +15,8 @@ from fedbus.agents.core.schemas.events import (
     RoundStarted,
     RunFinished,
     RunStarted,
-    Simulated,
 )
+from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.run_lookup import end_of, events_so_far, find_run, first_event
 from fedbus.agents.runtime.run_control.run_setup import AnySources, start_run

@@ -19,7 +19,8 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, patched_examples, select_hostile, with_patch
 from fedbus.agents.core.rounds.settings import check_methods, check_settings, depends_on_model
 from fedbus.agents.core.schemas.attacks import AttackSpec
-from fedbus.agents.core.schemas.events import ForkedFrom, RunStarted, Simulated
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.results import ForkedFrom, Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.schemas.setting_list import SourcesSpec

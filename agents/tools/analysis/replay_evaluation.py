@@ -58,8 +58,8 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             hint="replay only the other agents with --agent, or use the version that recorded the run",
         ) from None
     dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
-    kind = open_task_type(started.config.kind, manifest.model)
-    examples, labels = kind.decode(find_object(objects, dataset.held_out))
+    task_type = open_task_type(started.config.kind, manifest.model)
+    examples, labels = task_type.decode(find_object(objects, dataset.held_out))
     if labels is None:
         raise MalformedRecordingError(
             "the recorded held-out examples have no labels", hint="replay only the other agents with --agent"
@@ -72,4 +72,4 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             paths[role].write_bytes(find_object(objects, file.ref))
         engine = open_engine(manifest, paths, choice=choice)
         classes = manifest.model.classes
-        yield HeldOutScorer(engine, kind, examples, labels, classes=classes, backdoor=dataset.backdoor).scores_now
+        yield HeldOutScorer(engine, task_type, examples, labels, classes=classes, backdoor=dataset.backdoor).scores_now

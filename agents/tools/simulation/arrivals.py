@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from itertools import repeat
-from typing import Protocol
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
@@ -33,26 +32,6 @@ class Arrival:
     base_model: str
     client: str = CLIENT
     times: UploadTimings | None = None
-
-
-class Arrivals(Protocol):
-    """Decides in which order updates arrive, and at what time."""
-
-    def clock(self) -> datetime:
-        """Return the time of the next event."""
-
-    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Elastic) -> None:
-        """Have the tasks trained."""
-
-    def next(self, until: datetime | None) -> Arrival | None:
-        """Return the next update that arrives by ``until``, or None.
-
-        If time is virtual, it jumps to the arrival, or to ``until`` if there is none.
-        """
-
-    @property
-    def is_virtual(self) -> bool:
-        """Whether rounds have deadlines. Without devices, no task is late."""
 
 
 class InOrder:
@@ -156,3 +135,7 @@ class VirtualTime:
         if until_s is not None:
             self._now_s = max(self._now_s, until_s)
         return None
+
+
+Arrivals = InOrder | VirtualTime
+"""Decides in which order updates arrive, and at what time. Rounds have deadlines only if ``is_virtual``."""

@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, TypeVar
 
-from fedbus.agents.core.schemas.events import RunFinished, RunStarted, Simulated, UserPayload
+from fedbus.agents.core.schemas.events import RunFinished, RunStarted, UserPayload
+from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.service import Labeller

@@ -9,7 +9,8 @@ import pytest
 import pytest_asyncio
 
 from fedbus.agents.core.rounds.open_runs import SETTLE_EVERY
-from fedbus.agents.core.schemas.events import OpenRun, OpenRunsCheckpoint, RoundStarted, RunFinished
+from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished
+from fedbus.agents.core.schemas.results import OpenRun
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher
 from fedbus.agents.runtime.run_control.run_commands import RunNameTakenError, check_free

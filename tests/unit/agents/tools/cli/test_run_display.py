@@ -8,7 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from fedbus.agents.core.schemas.events import DroppedImage, ModelEvaluated, RoundFailed, RunFinished
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundFailed, RunFinished
+from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli import watch as run_display_module

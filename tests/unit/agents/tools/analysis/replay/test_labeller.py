@@ -6,7 +6,8 @@ import pytest
 
 from fedbus.agents.core.labels.labels import UserLabels, images_labelled
 from fedbus.agents.core.labels.sources import SimulatedLabeller
-from fedbus.agents.core.schemas.events import DroppedImage, ImagesLabelled
+from fedbus.agents.core.schemas.events import ImagesLabelled
+from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.tools.analysis.replay.outcome import Replay

@@ -13,7 +13,6 @@ from fedbus.agents.core.learning.limits import NonFiniteUpdateError, UpdateMagni
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.plan import AssignTasks, RunState
 from fedbus.agents.core.schemas.events import (
-    DroppedImage,
     ModelPublished,
     RoundClosed,
     RoundExtended,
@@ -26,6 +25,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.strategies.registry import StrategyNotAllowedError, UnknownStrategyError
 from fedbus.agents.tools.analysis.replay import Replay, replay_run

@@ -9,7 +9,6 @@ import numpy as np
 
 from fedbus.agents.core.learning.scores import EvaluationDetails, scores
 from fedbus.agents.core.schemas.events import (
-    DroppedImage,
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
@@ -18,7 +17,7 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     UpdateRejected,
 )
-from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.results import DroppedImage, UpdateMetrics
 from fedbus.bus.schemas.values import Ref
 from tests.builders import ANY_REF, BASE_REF, RUN, Stream, assigned, config, planned, ref_of, run_started, submitted
 
