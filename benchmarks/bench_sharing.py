@@ -18,7 +18,7 @@ from pathlib import Path
 from statistics import median
 
 from benchmarks.common import report
-from fedbus.agents.aggregator.distributed_aggregation import SPLIT_MB
+from fedbus.agents.aggregator.settings import SPLIT_MB
 from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus

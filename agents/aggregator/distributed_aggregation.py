@@ -14,9 +14,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from datetime import UTC, datetime, timedelta
 
-from pydantic import AliasChoices, Field
-from pydantic_settings import BaseSettings, SettingsConfigDict
-
+from fedbus.agents.aggregator.settings import AggregatorSettings
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.partial_sums import Merge, SplitRound, select_aggregators
 from fedbus.agents.core.rounds.state import PendingUpdate
@@ -26,26 +24,6 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import background
-
-SPLIT_MB = 1_000
-"""Megabytes. One aggregator adds smaller rounds sooner than several could exchange their partial sums."""
-
-
-class AggregatorSettings(BaseSettings):
-    """The settings of the aggregator. Each field comes from ``FEDBUS_AGGREGATOR_<FIELD>``."""
-
-    model_config = SettingsConfigDict(
-        env_prefix="FEDBUS_AGGREGATOR_", env_ignore_empty=True, frozen=True, extra="ignore", populate_by_name=True
-    )
-
-    split_mb: float = Field(
-        default=SPLIT_MB,
-        ge=0,
-        description="minimum total megabytes of a round's updates for several aggregators to share the work",
-        # The second name is that of earlier versions.
-        validation_alias=AliasChoices("FEDBUS_AGGREGATOR_SPLIT_MB", "FEDBUS_AGGREGATOR_SHARED_MB"),
-    )
-
 
 DEAD_AFTER_S = 3.5 * HEARTBEAT_S
 """Seconds without a heartbeat after which an aggregator counts as dead: two heartbeats in a row may be lost."""

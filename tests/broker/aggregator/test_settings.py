@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.aggregator.distributed_aggregation import SPLIT_MB, AggregatorSettings
+from fedbus.agents.aggregator.settings import SPLIT_MB, AggregatorSettings
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,25 @@
+"""The settings of the aggregator that come from the environment."""
+
+from __future__ import annotations
+
+from pydantic import AliasChoices, Field
+from pydantic_settings import BaseSettings, SettingsConfigDict
+
+SPLIT_MB = 1_000
+"""Megabytes. One aggregator adds smaller rounds sooner than several could exchange their partial sums."""
+
+
+class AggregatorSettings(BaseSettings):
+    """Each field comes from ``FEDBUS_AGGREGATOR_<FIELD>``."""
+
+    model_config = SettingsConfigDict(
+        env_prefix="FEDBUS_AGGREGATOR_", env_ignore_empty=True, frozen=True, extra="ignore", populate_by_name=True
+    )
+
+    split_mb: float = Field(
+        default=SPLIT_MB,
+        ge=0,
+        description="minimum total megabytes of a round's updates for several aggregators to share the work",
+        # The second name is that of earlier versions.
+        validation_alias=AliasChoices("FEDBUS_AGGREGATOR_SPLIT_MB", "FEDBUS_AGGREGATOR_SHARED_MB"),
+    )
