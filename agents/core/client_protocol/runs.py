@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import UTC
+from datetime import UTC, datetime
+from typing import Any
 
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.upload_rules import Expected
@@ -32,7 +33,7 @@ from fedbus.agents.core.schemas.run_config import SCAFFOLD, QuorumSpec, RunConfi
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.core.views.best import best_json
-from fedbus.agents.core.views.status import RunSummary
+from fedbus.agents.core.views.status import RunStatus, RunSummary
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload, references
 from fedbus.bus.schemas.values import Ref
@@ -44,6 +45,44 @@ RECALLED_EVENTS = (RunStarted, RunFinished, ModelEvaluated)
 """The event types that ``Runs.recall`` needs of a finished run."""
 Ended = TaskKey | tuple[str, int] | tuple[str]
 """The key of a task, a round or a run that is over. Everything in it is over, too."""
+
+
+@dataclass
+class RunLine:
+    """A run in the response to ``GET /runs``. If the run estimates a quantity, each accuracy is R².
+
+    ``models`` is the newest round with an evaluated model, and after the run's end its number of rounds with a model.
+    ``best_json`` describes the last three fields.
+    """
+
+    run: str
+    status: RunStatus
+    rounds: int
+    models: int
+    users: int
+    kind: str
+    started_at: str
+    accuracy: float | None
+    base_accuracy: float | None
+    best_round: int | None
+    best_accuracy: float | None
+    best_is_independent: bool | None
+
+
+def _listed(name: str, run: RunSummary, started_at: datetime) -> RunLine:
+    best: dict[str, Any] = best_json(run.best)
+    return RunLine(
+        run=name,
+        status=run.status,
+        rounds=run.rounds,
+        models=max(run.evaluated, run.finished.rounds if run.finished else 0),
+        users=run.users,
+        kind=run.kind,
+        started_at=started_at.astimezone(UTC).isoformat(),
+        accuracy=run.score.accuracy if run.score else None,
+        base_accuracy=run.base.accuracy if run.base else None,
+        **best,
+    )
 
 
 @dataclass
@@ -144,20 +183,9 @@ class Runs:
         self.knows_all = True
 
     def as_json(self) -> list[dict[str, str | int | float | None]]:
-        """Return all runs for ``GET /runs``, oldest first. If a run estimates a quantity, each accuracy is R²."""
+        """Return all runs for ``GET /runs``, oldest first."""
         return [
-            {
-                "run": name,
-                "status": run.status,
-                "rounds": run.rounds,
-                "models": max(run.evaluated, run.finished.rounds if run.finished else 0),
-                "users": run.users,
-                "kind": run.kind,
-                "started_at": run.started_at.astimezone(UTC).isoformat(),
-                "accuracy": run.score.accuracy if run.score else None,
-                "base_accuracy": run.base.accuracy if run.base else None,
-                **best_json(run.best),
-            }
+            vars(_listed(name, run, run.started_at))
             for name, run in sorted(self._summaries.items(), key=lambda item: item[1].sequence)
             if run.started_at is not None
         ]

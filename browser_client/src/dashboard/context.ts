@@ -109,8 +109,8 @@ export interface Loadable<T> {
   readonly isLoading: boolean;
 }
 
-export const NOTHING = { value: null, problem: '', isLoading: false } as const;
-export const LOADING = { ...NOTHING, isLoading: true } as const;
+const NOTHING = { value: null, problem: '', isLoading: false } as const;
+const LOADING = { ...NOTHING, isLoading: true } as const;
 
 /** Error codes of a lost connection. Any other error would recur. */
 const LOST = ['unreachable', 'object_unreachable'];

@@ -1,6 +1,6 @@
-/** State of the dashboard: the current view, the list of runs and the opened runs. Components render it. */
+/** The state of the dashboard: the current view, the list of runs and the opened runs. Components render it. */
 import type { FunctionComponent } from 'preact';
-import { type ClientLine, GatewayApi, GatewayError, type Me, REFUSED, type RunLine } from '../gateway/api';
+import { type ClientLine, GatewayApi, GatewayError, type Me, REFUSED } from '../gateway/api';
 import { feedsInTurn, RunFeed } from '../gateway/feed';
 import { openObjectCache } from '../objects/cache';
 import { ObjectStore } from '../objects/store';
@@ -8,6 +8,7 @@ import { Playback } from '../runs/playback';
 import { readRecording, type RecordedRun } from '../runs/recording_file';
 import { CheckError } from '../schemas/checks';
 import { ROLES } from '../schemas/generated/constants';
+import type { RunLine } from '../schemas/generated/gateway';
 import type { Ref } from '../schemas/generated/protocol';
 import type { UserSummary } from '../schemas/generated/results';
 import type { Participation } from '../tab/participation';

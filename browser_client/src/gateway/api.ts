@@ -8,50 +8,21 @@ import {
   integer,
   list,
   literal,
-  optional,
   parseJson,
-  real,
   record,
   text,
-  withDefault,
 } from '../schemas/checks';
-import { DEFAULT_KIND, NAME, ROLES } from '../schemas/generated/constants';
-import { RUN_STATUSES } from '../schemas/generated/events';
+import { ROLES } from '../schemas/generated/constants';
+import { RunLine } from '../schemas/generated/gateway';
 
 /** Milliseconds until a query fails, so that the page soon shows that the gateway does not respond. */
 const QUERY_TIMEOUT_MS = 5_000;
 /** Milliseconds until a command fails. Starting a run takes long if the gateway has to store the run's data first. */
 const COMMAND_TIMEOUT_MS = 120_000;
 
-const me = record({
-  role: literal(...ROLES),
-  /** True if administrators may start and end runs through this gateway. */
-  steers: flag,
-  version: text(),
-});
+/** The role of the token. `steers` is true if administrators may start and end runs through this gateway. */
+const me = record({ role: literal(...ROLES), steers: flag });
 export type Me = Checked<typeof me>;
-
-const runLine = record({
-  run: text(NAME),
-  /** `over` is accepted for compatibility. Current gateways do not send it. */
-  status: literal(...RUN_STATUSES, 'over'),
-  rounds: integer(1),
-  users: integer(1),
-  /** Newest round with an evaluated model. After the run has ended, the number of rounds with a model. */
-  models: integer(0),
-  started_at: text(),
-  /** The task type. Older gateways do not send it. For `regression`, each accuracy is R². */
-  kind: withDefault(text(), DEFAULT_KIND),
-  /** Accuracy of the latest evaluated model, from 0 to 1. `base_accuracy` is that of the base model. */
-  accuracy: optional(real),
-  base_accuracy: optional(real),
-  /** The round with the best model; 0 is the base model. Its accuracy is measured as in `BestRound`. */
-  best_round: optional(integer(0)),
-  best_accuracy: optional(real),
-  /** Whether that accuracy was measured on examples that were not used to select the round. */
-  best_is_independent: optional(flag),
-});
-export type RunLine = Checked<typeof runLine>;
 
 const OPEN: readonly RunLine['status'][] = ['waiting', 'labelling', 'running'];
 
@@ -59,16 +30,8 @@ const OPEN: readonly RunLine['status'][] = ['waiting', 'labelling', 'running'];
 export const openRuns = (lines: readonly RunLine[]): readonly string[] =>
   lines.filter(({ status }) => OPEN.includes(status)).map(({ run }) => run);
 
-const clientLine = record({
-  client: text(),
-  engine: text(),
-  /** GFLOP/s, or null if unknown. */
-  speed: optional(real),
-  /** When the client connected. */
-  since: text(),
-  /** Number of unfinished tasks that the client holds. */
-  leases: integer(0),
-});
+/** A connected client. `leases` is the number of unfinished tasks that it holds. */
+const clientLine = record({ client: text(), engine: text(), leases: integer(0) });
 export type ClientLine = Checked<typeof clientLine>;
 
 /** A failed request. `code` is the gateway's error code, or `unreachable` if there was no response. */
@@ -99,7 +62,7 @@ export class GatewayApi {
   }
 
   me = (): Promise<Me> => this.#request('me', me);
-  runs = (): Promise<readonly RunLine[]> => this.#request('runs', list(runLine));
+  runs = (): Promise<readonly RunLine[]> => this.#request('runs', list(RunLine));
   clients = (): Promise<readonly ClientLine[]> => this.#request('clients', list(clientLine));
 
   get = <T>(path: string, check: Check<T>): Promise<T> => this.#request(path, check);

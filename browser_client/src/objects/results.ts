@@ -14,7 +14,7 @@ const TOTAL = 'total';
 /** Largest share of the limit for objects that the results may take in addition. */
 const SHARE = 0.5;
 /** Bytes in the memory of a tab whose browser stores nothing: the activations of 20,000 images for a ViT-base's head. */
-export const MEMORY_BYTES = 2 ** 26;
+const MEMORY_BYTES = 2 ** 26;
 
 interface Result {
   readonly name: string;

@@ -1,4 +1,7 @@
-/** One event of a run: the fields that the dashboard uses, and its original JSON. */
+/**
+ * One event of a run: its original JSON, and the parsed data that the dashboard keeps. Also the filter of the list of
+ * events.
+ */
 import { anything, type Check, type Checked, optional, parseJson, record, text } from '../schemas/checks';
 import { EVENTS, ReportedMetrics, UpdateSubmitted } from '../schemas/generated/events';
 

@@ -40,7 +40,7 @@ export interface TaskView {
   staleness: number;
 }
 
-/** One round. The numbers of images are sums over the updates that count for its model. */
+/** One round. The fields with `images` count examples of any type, and are sums over the updates that count for its model. */
 export interface RoundView {
   readonly round: number;
   started_at: string | null;

@@ -71,7 +71,7 @@ export function secondsWaited(task: TaskView): number | null {
 }
 
 /** Return the task with the last update that counts. */
-export function lastCountedTask(round: RoundView): TaskView | null {
+function lastCountedTask(round: RoundView): TaskView | null {
   let [last, latest]: [TaskView | null, number] = [null, -Infinity];
   for (const task of round.tasks.values()) {
     // Sequences have the same order as times and are faster to compare.

@@ -49,6 +49,10 @@ export const literal =
     expected.find((option) => option === value) ??
     fail(where, expected.map((option) => JSON.stringify(option)).join(' or '));
 
+/** Accept a text, a number, or true or false. */
+export const scalar: Check<string | number | boolean> = (value, where) =>
+  typeof value === 'number' || typeof value === 'boolean' ? value : text()(value, where);
+
 /** Accept any value, which the caller examines itself. */
 export const anything: Check<unknown> = (value) => value;
 

@@ -62,7 +62,7 @@ export interface TaskType {
 export type OpenKind = (model: Manifest['model']) => TaskType;
 
 /** The client does not know this task type. */
-export class TaskTypeError extends Error {
+class TaskTypeError extends Error {
   override readonly name = 'TaskTypeError';
   readonly code = 'task_kind_unknown';
 }

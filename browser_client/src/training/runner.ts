@@ -1,4 +1,7 @@
-/** Runs tasks one after another: downloads their data, trains with an engine, and abandons tasks that were dropped. */
+/**
+ * Runs tasks one after another: downloads their data, chooses an engine and trains with it, and abandons tasks that
+ * were dropped.
+ */
 import { MemoryResults, type Results } from '../objects/results';
 import { type ObjectStore, sha256Hex } from '../objects/store';
 import { CheckError, parseJson } from '../schemas/checks';

@@ -174,7 +174,7 @@ export async function runTask(
 }
 
 /** Return all values, or `maximum` of them, evenly spaced from the first to the last. */
-export function sampleEvenly<T>(values: readonly T[], maximum: number): readonly T[] {
+function sampleEvenly<T>(values: readonly T[], maximum: number): readonly T[] {
   if (values.length <= maximum) return values;
   return Array.from({ length: maximum }, (_, at) => values[Math.floor((at * (values.length - 1)) / (maximum - 1))]!);
 }

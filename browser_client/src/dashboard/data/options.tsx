@@ -74,7 +74,7 @@ const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
   labeller: ['Labels', 'Who says what each photo shows: the names of the folders, or another model.'],
 };
 
-export const fieldFor = (
+const fieldFor = (
   name: string,
   choices: OptionField['choices'],
   rest: Partial<Pick<OptionField, 'found' | 'more'>> = {},

@@ -1,4 +1,7 @@
-/** Uploaded data in the form for a new run: progress, questions, what was understood, and corrections. */
+/**
+ * Follows the preparation of uploaded data, and shows it in the form for a new run: progress, questions, what the
+ * gateway has understood, and the model.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { DataSummary, SMALL } from '../../schemas/generated/uploads';

@@ -4,45 +4,19 @@
  */
 import { type GatewayApi, GatewayError } from '../../gateway/api';
 import { withRetries } from '../../objects/requests';
-import {
-  type Check,
-  type Checked,
-  flag,
-  integer,
-  list,
-  literal,
-  named,
-  optional,
-  record,
-  text,
-} from '../../schemas/checks';
-import { DataProblem } from '../../schemas/generated/uploads';
+import { type Checked, integer, list, literal, optional, record, text } from '../../schemas/checks';
+import { PreparationReport, UploadEntry } from '../../schemas/generated/uploads';
 
 /** Options to read the data, by name. Lists are names of columns. */
-export type OptionValue = string | number | boolean | readonly string[];
-export type Options = Readonly<Record<string, OptionValue>>;
-const optionValue: Check<OptionValue> = (value, where) => {
-  if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean') return value;
-  return list(text())(value, where);
-};
+export type Options = UploadEntry['options'];
 
 /** The state of an upload and of its preparation. */
 export const dataState = record({
-  id: text(/^[0-9a-f]{16}$/),
-  name: text(),
-  files: integer(0),
-  size: integer(0),
-  expires: text(),
-  options: named(optionValue),
+  ...UploadEntry.shape,
+  ...PreparationReport.shape,
   phase: literal('uploading', 'waiting', 'preparing', 'over'),
   /** Number of preparations that run before this one. */
   ahead: integer(0),
-  /** What the gateway is doing, with the number of finished items out of `total`. */
-  stage: text(),
-  done: integer(0),
-  total: optional(integer(0)),
-  is_prepared: flag,
-  problem: optional(DataProblem),
   /** The model that was built for the data. */
   model: optional(record({ name: text(), reason: text(), parameters: integer(0) })),
 });

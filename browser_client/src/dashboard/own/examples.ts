@@ -10,7 +10,7 @@ export interface OwnExample<Item> {
 /** Convert examples into a shard, which the run's model takes. */
 export type Encode<Item> = (items: readonly Item[]) => Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>>;
 
-/** Examples of one kind. Each kind has its own type of `Item`: an image file, a row or a text. */
+/** Examples of one type. An `Item` is an image file, a row or a text. */
 export class OwnList<Item> {
   chosen: readonly OwnExample<Item>[] = [];
   /** All chosen examples, once they are converted. */
@@ -92,7 +92,7 @@ export class OwnList<Item> {
   }
 }
 
-/** All examples that the person has added, by kind. */
+/** All examples that the person has added, by their type. */
 export class OwnData {
   readonly images: OwnList<File>;
   readonly texts: OwnList<string>;

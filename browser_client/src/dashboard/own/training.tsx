@@ -9,7 +9,7 @@ import type { OpenRun } from '../model';
 import { Card, Problem } from '../parts/elements';
 import type { OwnList } from './examples';
 
-/** The kinds of examples that a person can add, in the words of the page. */
+/** The types of examples that a person can add, in the words of the page. */
 export type Noun = 'images' | 'rows' | 'texts';
 
 interface Props<Item> {

@@ -166,7 +166,7 @@ interface NamedRef extends Ref {
 }
 
 /** Return all object references inside an event's data, with the dotted name of their field. */
-export function refsIn(value: unknown, path = ''): readonly NamedRef[] {
+function refsIn(value: unknown, path = ''): readonly NamedRef[] {
   if (typeof value !== 'object' || value === null) return [];
   const { sha256, size: bytes } = value as { sha256?: unknown; size?: unknown };
   if (typeof sha256 === 'string' && typeof bytes === 'number') return [{ path, sha256, size: bytes }];

@@ -2,36 +2,15 @@
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
 import { GatewayError } from '../../gateway/api';
-import {
-  type Checked,
-  flag,
-  list,
-  literal,
-  named,
-  optional,
-  parseJson,
-  record,
-  text,
-  withDefault,
-} from '../../schemas/checks';
+import { type Checked, list, named, parseJson, record, text } from '../../schemas/checks';
+import { FormField } from '../../schemas/generated/gateway';
 import { startLoading, useModel } from '../context';
 import { ChooseData } from '../data/choose_data';
 import { UploadedData, usePreparedData } from '../data/preparation';
 import { Banner, Card, Heading, Problem } from '../parts/elements';
 
-const field = record({
-  name: text(),
-  label: text(),
-  help: text(),
-  kind: literal('number', 'choice', 'text'),
-  value: text(),
-  choices: list(text()),
-  /** Whether the field is folded away, under the heading `group`. */
-  more: flag,
-  group: withDefault(text(), ''),
-});
-const form = record({ fields: list(field) });
-const checkResult = record({ problems: named(text()), toml: text(), command: text(), said: optional(text()) });
+const form = record({ fields: list(FormField) });
+const checkResult = record({ problems: named(text()), toml: text(), command: text() });
 const started = record({ run: text() });
 type Form = Checked<typeof form>;
 type CheckResult = Checked<typeof checkResult>;
@@ -156,7 +135,7 @@ function Form(props: {
     setBusy(false);
   };
   const problems = result?.problems ?? {};
-  const row = (setting: Form['fields'][number]): JSX.Element => (
+  const row = (setting: FormField): JSX.Element => (
     <Field
       key={setting.name}
       setting={setting}
@@ -235,7 +214,7 @@ function Form(props: {
 }
 
 function Field(props: {
-  setting: Omit<Form['fields'][number], 'more' | 'group'>;
+  setting: Omit<FormField, 'more' | 'group'>;
   value: string;
   problem: string;
   onChange: (value: string) => void;

@@ -1,8 +1,8 @@
-/** The runs that the gateway lists, newest first, and recordings opened from files. */
+/** The runs that the gateway lists, newest first, and the recordings that the person opens from files. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { RunLine } from '../../gateway/api';
 import { duration } from '../../runs/timing';
+import type { RunLine } from '../../schemas/generated/gateway';
 import { useModel } from '../context';
 import { capital, counted, quantity, roundName } from '../format';
 import { metricOf, sharedName } from '../metric';

@@ -33,8 +33,8 @@ interface Props {
 }
 
 /**
- * Return the latest results, or those that a report has for the end of the run. While those of a new evaluation are
- * computed, they are still the previous ones.
+ * Return the summary of the users' accuracies. A report can contain one that fedbus measured at the end of the run.
+ * Otherwise it is computed from the events, and the previous summary stays until the new one is ready.
  */
 function useSummary({ run, details, isLoading }: Props): UserSummary | null {
   const { playback } = run;

@@ -5,6 +5,8 @@ import { type Checked, flag, integer, list, listOr, literal, optional, real, rec
 
 /** Ranges of accuracy in a histogram. */
 export const BINS = 10;
+/** Classes are imbalanced if one has this multiple of the average share. */
+export const UNEVEN = 1.2;
 /** Most users that a summary lists. */
 export const MOST_LISTED = 20;
 

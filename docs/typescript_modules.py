@@ -1,0 +1,262 @@
+"""List what ``write_typescript.py`` generates for the page: its modules, and exceptions for single classes and fields.
+
+A new field of a listed class needs no change here, unless the class is in ``ONLY``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, get_args
+
+from fedbus import events
+from fedbus.agents.core.client_protocol.error_codes import ERRORS, REPLACED
+from fedbus.agents.core.client_protocol.messages import (
+    CHUNK_HEADER,
+    PROTOCOL_VERSION,
+    WHOLE,
+    ClientMessage,
+    ServerMessage,
+    WholeUpdate,
+)
+from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
+from fedbus.agents.core.client_protocol.runs import RunLine
+from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
+from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
+from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
+from fedbus.agents.core.views.status import RunStatus
+from fedbus.agents.core.views.user_results import BINS, MOST_LISTED, UserSummary
+from fedbus.agents.gateway.data_folder import ID, Entry
+from fedbus.agents.gateway.data_jobs import Report
+from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
+from fedbus.agents.runtime.run_control.settings_form import Field
+from fedbus.agents.tools.analysis.report.text import UNEVEN
+from fedbus.agents.tools.experiments.state_file import SweepState
+from fedbus.artifacts.building.folder import WEIGHTS_FILE
+from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, TOKENIZER, ArtifactManifest
+from fedbus.bus.recording.lines import FORMAT
+from fedbus.bus.schemas.tokens import Role
+from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
+from fedbus.data.image_format import Resizing
+from fedbus.data.tables.columns import NOT_WANTED
+from fedbus.data.tables.marks import GAPS, NO, NONE, YES
+from fedbus.data.tokens import BYTES, PADDING
+
+
+@dataclass(frozen=True)
+class Module:
+    """A generated module. It also gets the classes that its own ones contain, unless an earlier module has them.
+
+    Attributes:
+        subject: the first sentence of the module.
+        constants: the meaning and the value of each constant, by its name.
+        reads: the classes that the page checks.
+        tables: classes that the page checks, as tables by their name. A table has a class for each key.
+        unions: the unions that the page checks, by their name.
+        sends: the classes and unions that the page writes, by their name.
+        has_limits: whether checks have the upper limits and patterns of Python. Without them, the page can show what a
+            later version with other limits has recorded.
+    """
+
+    subject: str
+    constants: Mapping[str, tuple[str, object]] = field(default_factory=dict)
+    reads: Sequence[type] = ()
+    tables: Mapping[str, Mapping[str, type]] = field(default_factory=dict)
+    unions: Mapping[str, Any] = field(default_factory=dict)
+    sends: Mapping[str, Any] = field(default_factory=dict)
+    has_limits: bool = False
+
+
+EVENTS = {f"fedbus.{event.TYPE}": event for event in (getattr(events, name) for name in events.__all__)}
+SETTINGS = [each for each in all_settings().values() if each.option and not each.is_table and each.table != "sources"]
+MODULES = {
+    "constants": Module(
+        "Values that must be the same in Python and in the page.",
+        constants={
+            "PROTOCOL_VERSION": ("Version of the protocol between gateway and clients.", PROTOCOL_VERSION),
+            "NAME": ("The name of a run, user or client.", re.compile(get_args(Name)[1].pattern)),
+            "ROLES": ("Roles of tokens. Each includes the ones before it.", get_args(Role)),
+            "ERROR_CODES": ("Codes of the message `error`.", tuple(ERRORS)),
+            "REPLACED": ("WebSocket close code: a newer connection uses the same client name.", REPLACED.code),
+            "SILENT_HEARTBEATS": ("Heartbeat intervals without a message that end a connection.", SILENT_HEARTBEATS),
+            "NO_FAULT": ("Rejection codes that are not the client's fault.", HARMLESS_REJECTIONS),
+            "MAX_REASON": ("Most characters of a reason in a message.", get_args(ShortText)[1].max_length),
+            "MAX_LOSSES": ("Most losses that a client reports for a task.", MAX_LOSSES),
+            "CHUNK_HEADER_BYTES": ("Size of the header of a binary frame.", CHUNK_HEADER.size),
+            "WHOLE_UPDATE": ("Replaces the upload number in a frame with a whole update.", WHOLE),
+            "FROM_IMAGES": ("Seed of tasks in which an image always has the same augmented copies.", FROM_IMAGES),
+            "DEFAULT_KIND": ("The task type of a run whose settings do not name one.", DEFAULT_KIND),
+            "REGRESSION": ("The task type of models that estimate a quantity.", REGRESSION),
+            "ORT_TRAINING": ("The set of files for the training build of onnxruntime.", ORT_TRAINING),
+            "STEP": ("The set of files with a whole training step in standard operators.", STEP),
+            "STEP_HALF": ("The set of files with the same step for GPUs that compute in float16.", STEP_HALF),
+            "WEIGHTS_FILE": ("The file name that the graphs of a step use for their constants.", WEIGHTS_FILE),
+            "TOKENIZER": ("Role of the file `tokenizer.json` of a text model.", TOKENIZER),
+            "PADDING": ("Marks the positions after the end of a short text.", PADDING),
+            "BYTES": ("Size of the vocabulary of texts whose tokens are bytes.", len(BYTES)),
+        },
+    ),
+    "protocol": Module(
+        "The messages between gateway and clients, and the settings of a task.",
+        reads=[TaskSpec],
+        unions={"ServerMessage": ServerMessage},
+        sends={"ClientMessage": ClientMessage, "WholeUpdate": WholeUpdate},
+        has_limits=True,
+    ),
+    "manifest": Module("The manifest of training artifacts.", reads=[Resizing, ArtifactManifest], has_limits=True),
+    "events": Module(
+        "The events of a run, and live progress.",
+        constants={
+            "RUN_STATUSES": ("The statuses of a run.", get_args(RunStatus)),
+            "SHORTEST_PAUSE_S": ("Seconds without work on a round from which they are a pause.", SHORTEST_PAUSE_S),
+            "NEWEST_FORMAT": ("The format in which fedbus writes recordings.", FORMAT),
+        },
+        reads=[Progress],
+        tables={"EVENTS": EVENTS},
+    ),
+    "settings": Module(
+        "What the settings of a run mean. Each is named by its path in `run.started`.",
+        constants={
+            "SETTING_HELP": ("The meaning of each setting.", {each.path: each.help for each in SETTINGS}),
+            "LABELLERS_OF": (
+                "The only sources of labels with which a setting has an effect.",
+                {each.path: each.labellers for each in SETTINGS if each.labellers},
+            ),
+        },
+    ),
+    "results": Module(
+        "Results by class, by user and of sweeps.",
+        constants={
+            "BINS": ("Ranges of accuracy in a histogram.", BINS),
+            "UNEVEN": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN),
+            "MOST_LISTED": ("Most users that a summary lists.", MOST_LISTED),
+        },
+        reads=[EvaluationDetails, UserSummary, SweepState],
+    ),
+    "gateway": Module("The gateway's list of runs, and the fields of its form for a new run.", reads=[RunLine, Field]),
+    "tables": Module(
+        "How the examples of a run were made from a table.",
+        constants={
+            "GAPS": ("Cells that mean that a value is missing, in lower case.", GAPS),
+            "NO_VALUE": ("Further marks of gaps among numbers and dates. Among words, they are words.", NONE),
+            "YES": ("Words for yes, in lower case.", YES),
+            "NO": ("Words for no, in lower case.", NO),
+        },
+        reads=[RunDataset],
+        has_limits=True,
+    ),
+    "uploads": Module(
+        "What the gateway reports about uploaded data.",
+        constants={
+            "SMALL": ("Name of the small model that the gateway builds for photos.", SMALL),
+            "NOT_WANTED": ("The reason for a column that the option `without` names.", NOT_WANTED),
+        },
+        reads=[Entry, Report, DataSummary],
+    ),
+}
+
+RENAMED = {
+    "ArtifactManifest": "Manifest",
+    "Entry": "UploadEntry",
+    "EntryState": "SweepEntry",
+    "EvaluationDetails": "Details",
+    "Field": "FormField",
+    "Problem": "DataProblem",
+    "Report": "PreparationReport",
+    "RunState": "SweepRun",
+    "TaskAssigned": "Task",
+    "UpdateMetrics": "ReportedMetrics",
+}
+"""The page's names for the classes that it reads."""
+REFS = ("ArtifactFile", "RefWithin")
+"""Classes that the page reads as a ``Ref``."""
+
+ONLY = {
+    "AsynchronousSpec": "max_staleness",
+    "AttackSpec": "kind",
+    "ImageSpec": "image_size channels classes mean std",
+    "LabellingSpec": "provider error_rate",
+    "OptimizerFacts": "stateless learning_rate_initializer",
+    "Ref": "size sha256",
+    "Resizing": "shortest_edge whole",
+    "RunConfig": "rounds labelling training kind asynchronous held_back attack",
+    "RunDataset": "scaling table",
+    "TextClassifierSpec": "tokens vocabulary padding classes",
+    "TextSpec": "tokens classes",
+    "TrainingSpec": "personal ditto",
+    "UploadEntry": "id name size options",
+    "VectorSpec": "values classes",
+}
+"""The fields that the page reads, of classes from which it needs few."""
+
+UNUSED = {
+    "AugmentationSpec": "per_image",
+    "ErrorMessage": "lease upload",
+    "EvaluationFailed": "model",
+    "FormField": "option",
+    "ImagesLabelled": "shard dropped provider model prompt_version prompt_tokens completion_tokens",
+    "Manifest": "kind mode build",
+    "ModelEvaluated": "model images",
+    "ModelPublished": "parent inputs_digest strategy updates examples server_state clip_norm",
+    "ReportedMetrics": "fetch_s platform",
+    "RoundClosed": "accepted rejected",
+    "RoundExtended": "deadline progress",
+    "RoundPlanned": "deadline deadline_s server_state largest_value",
+    "RoundStarted": "base_model",
+    "RunFinished": "rounds final_model",
+    "RunLine": "best_accuracy best_is_independent",
+    "RunStarted": "config_digest classes forked_from",
+    "Score": "negative_r2",
+    "StepSpec": "reduced",
+    "SweepState": "version rows columns",
+    "TableSchema": "version user left_out",
+    "TaskSpec": "optimizer",
+    "UpdateSubmitted": "encoding state times",
+    "UserAccuracy": "alone",
+    "UserSummary": "alone better_than_alone worse_than_alone",
+}
+"""The fields that the page neither checks nor keeps, of the other classes. A new field is read unless it is here."""
+
+_FIXED_POINT = "list(integer(-(2 ** 20), 2 ** 20), 1, 361)"
+_CLASSES = f"list(text(null, {MAX_CLASS_NAME}), 2)"
+_MATRIX = f"list(list(integer(0), 1, {MAX_CLASSES}), 1, {MAX_CLASSES})"
+_SPARSE_MATRIX = f"record({{ classes: integer(1, {MAX_CLASSES}), cells: list(list(integer(0), 3, 3), 0, 10_000_000) }})"
+CHECKS = {
+    # The page only shows these codes, so a later version may add others.
+    **dict.fromkeys(("AttackSpec.kind", "ColumnSummary.type", "LabellingSpec.provider", "Progress.phase"), "text()"),
+    **dict.fromkeys(("RoundClosed.reason", "RoundFailed.code", "UpdateRejected.code"), "text()"),
+    # Earlier versions wrote other values here, or none.
+    "RunLine.status": "literal(...RUN_STATUSES, 'over')",
+    "Manifest.files": "named(optional(Ref))",
+    "Manifest.trainable": "withDefault(list(TrainableTensor), [])",
+    "RunLine.kind": f"withDefault(text(), '{DEFAULT_KIND}')",
+    "Score.loss": f"withDefault(real, {LARGEST_LOSS:_.0f})",
+    # The page relies on more than these fields declare.
+    **dict.fromkeys(("AugmentationSpec.cos", "AugmentationSpec.sin", "AugmentationSpec.inverse_scale"), _FIXED_POINT),
+    **dict.fromkeys(("Manifest.inputs", "Manifest.outputs"), "list(text(), 2, 2)"),
+    **dict.fromkeys(("Resizing.shortest_edge", "SweepEntry.rounds", "Welcome.chunk_bytes"), "integer(1)"),
+    **{f"{model}Spec.classes": _CLASSES for model in ("Image", "Text", "TextClassifier", "Vector")},
+    "Details.classes": "list(text(), 1)",
+    "Distribution.histogram": "list(integer(0), BINS, BINS)",
+    "Resizing.whole": "pair(integer(1))",
+    "RunLine.rounds": "integer(1)",
+    "RunLine.run": "text(NAME)",
+    "SweepEntry.runs": "list(SweepRun, 1)",
+    "SweepState.entries": "list(SweepEntry, 1)",
+    "Thumbnails.channels": "integer(1, 3)",
+    "Thumbnails.pixels": "text(null, 10_000_000)",
+    "UploadEntry.id": f"text(/^{ID.pattern}$/)",
+    "UserSummary.lowest": "list(UserAccuracy, 1, MOST_LISTED)",
+    # The JSON Schema of these fields does not show their form.
+    "ClassScores.confusion": f"listOr({_MATRIX}, {_SPARSE_MATRIX})",
+    "Manifest.base": "optional(record({ resizing: optional(Resizing), processor: anything }))",
+    "UploadEntry.options": "named(listOr(list(text()), scalar))",
+    "Manifest.model": "byField({ values: VectorSpec, vocabulary: TextClassifierSpec, tokens: TextSpec }, ImageSpec)",
+}
+"""Checks that replace the derived ones. The default of a field still applies."""
