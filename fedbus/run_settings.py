@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.registry import name_of
@@ -23,8 +23,8 @@ from fedbus.data.dataset import MANIFEST_NAME, USERS, read_manifest
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
 
-    Data = Dataset | str | os.PathLike[str] | None
-    Artifacts = SuggestedModel | str | os.PathLike[str] | None
+    Data: TypeAlias = Dataset | str | os.PathLike[str] | None
+    Artifacts: TypeAlias = SuggestedModel | str | os.PathLike[str] | None
 
 
 class WrongArgumentError(FedbusError):

@@ -164,9 +164,7 @@ def _fingerprint(folders: Sequence[Path], folder_index: int, path: Path) -> _Fin
     image, (width, height) = open_upright(path)
     small = np.asarray(image.resize((8, 8), Image.Resampling.BOX), dtype=np.float64)
     red, green, blue = (float(value) for value in small.mean(axis=(0, 1)))
-    bits = 0
-    for bit in imagehash.phash(image).hash.reshape(-1):
-        bits = 2 * bits + int(bit)
+    bits = int(str(imagehash.phash(image)), 16)
     folder = folders[folder_index]
     name = path.relative_to(folder).as_posix()
     found = DuplicateImage(

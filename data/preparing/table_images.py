@@ -283,4 +283,4 @@ def images_of(
     images = arrays[..., None] if arrays.ndim == 3 else arrays
     if images.shape[3] not in (1, 3):
         raise TableError(f"{table.source} has images of {images.shape[1:]}; they must be grey or RGB")
-    return Examples(images, row_entries(table, labels, users), classes)
+    return Examples(images, row_entries(table, range(len(table)), labels, users), classes)

@@ -237,10 +237,14 @@ class _Rows:
             classes = tuple(map(level_name, schema.label.levels))
         else:
             labels, classes = self.labels.tolist(), schema.label.classes
+        names = schema.value_names
         users = users_of(self.table, schema.user if schema.user in self.table.columns else None)
-        entries = row_entries(self.table, labels, users)
-        whole = Examples(self.values, entries, classes, schema.value_names, skipped=tuple(self._skipped), table=schema)
-        return whole.divided(parts)
+        # Entries that are created in their final order lie together in memory, which makes later steps faster.
+        first, *others = (
+            Examples(self.values[rows], row_entries(self.table, rows, labels, users), classes, names, table=schema)
+            for rows in parts
+        )
+        return [replace(first, skipped=tuple(self._skipped)), *others]
 
 
 def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | None) -> Selection:
@@ -275,10 +279,12 @@ def users_of(table: Table, user: str | None) -> list[str | None]:
     return [None if name is None else name[:MAX_ID] for name in table.texts(user, "--user")]
 
 
-def row_entries(table: Table, labels: Sequence[str | None], users: Sequence[str | None]) -> list[ImageEntry]:
-    """Return the manifest entry of each row."""
-    rows = zip(map(table.row, range(len(table))), labels, users, strict=True)
-    return [ImageEntry(id=name, source=name, label=label, user=user) for name, label, user in rows]
+def row_entries(
+    table: Table, rows: Sequence[int], labels: Sequence[str | None], users: Sequence[str | None]
+) -> list[ImageEntry]:
+    """Return the manifest entries of some rows. `labels` and `users` have one item for each row of the table."""
+    names = zip(rows, map(table.row, rows), strict=True)
+    return [ImageEntry(id=name, source=name, label=labels[row], user=users[row]) for row, name in names]
 
 
 def _describe(schema: TableSchema, note: Note) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import numpy as np
 
@@ -23,45 +23,46 @@ from fedbus.data.tokens import PADDING, Tokenizer, open_tokenizer, usual_length
 from fedbus.data.wording import Note, count_of
 
 
-def texts_to_classify(
-    texts: Sequence[str | None],
-    labels: Sequence[str | None],
-    users: Sequence[str | None],
-    rows: Sequence[str],
-    tokenizer: Tokenizer,
-    *,
-    tokens: int | None = None,
-) -> Examples:
-    """Return the texts as int32 [n, tokens], cut or padded at their end. By default, `usual_length` sets their length.
+@dataclass(frozen=True)
+class LabelledTexts:
+    """Texts to classify, with the class and the user of each, and the name of its row.
 
-    `texts`, `labels`, `users` and `rows` have one entry for each text. `rows` are their names, such as "row 7". Texts
-    without a visible character are skipped. Raises TextError if there are no others.
+    `classes` are the class names in their order, if the source has one.
     """
+
+    texts: Sequence[str]
+    labels: Sequence[str]
+    users: Sequence[str | None]
+    rows: Sequence[str]
+    classes: tuple[str, ...] | None = None
+
+
+def texts_to_classify(source: LabelledTexts, tokenizer: Tokenizer, *, tokens: int) -> Examples:
+    """Return the texts as int32 [n, tokens], cut or padded at their end.
+
+    Texts without a visible character are skipped. Raises TextError if there are no others.
+    """
+    texts, labels, users, rows = source.texts, source.labels, source.users, source.rows
     found = [index for index, text in enumerate(texts) if text and not text.isspace()]
     if not found:
         raise TextError("all texts are empty", hint="choose another column: --text")
     # Tables can contain halves of surrogate pairs, which are not valid UTF-8.
-    chosen = [str(texts[index]).encode("utf-8", "replace").decode() for index in found]
-    values = tokenizer.encode_texts(chosen, tokens or usual_length(chosen, tokenizer))
+    chosen = [texts[index].encode("utf-8", "replace").decode() for index in found]
+    values = tokenizer.encode_texts(chosen, tokens)
     entries = [
         ImageEntry(id=rows[index], source=rows[index], label=labels[index], user=(users[index] or "")[:MAX_ID] or None)
         for index in found
     ]
     empty = sorted(set(range(len(texts))).difference(found))
-    return Examples(
-        values,
-        entries,
-        skipped=tuple(SkippedEntry(source=rows[index], reason="the text is empty") for index in empty),
-        vocabulary=len(tokenizer.classes),
-    )
+    skipped = tuple(SkippedEntry(source=rows[index], reason="the text is empty") for index in empty)
+    return Examples(values, entries, source.classes, skipped=skipped, vocabulary=len(tokenizer.classes))
 
 
 def hold_out_ends(texts: Texts, share: float) -> tuple[Texts, Texts]:
     """Split off the last `share` of every text, so that no window spans both parts. Return beginnings and ends."""
     cuts = {user: round(len(text) * (1 - share)) for user, text in texts.items()}
-    return {user: text[: cuts[user]] for user, text in texts.items()}, {
-        user: text[cuts[user] :] for user, text in texts.items()
-    }
+    beginnings = {user: text[: cuts[user]] for user, text in texts.items()}
+    return beginnings, {user: text[cuts[user] :] for user, text in texts.items()}
 
 
 def windows(texts: Texts, tokenizer: Tokenizer, *, tokens: int, stride: int) -> Examples:
@@ -83,20 +84,6 @@ def windows(texts: Texts, tokenizer: Tokenizer, *, tokens: int, stride: int) -> 
     if not entries:
         raise TextError(f"no text has more than {tokens} tokens", hint="use shorter windows: --tokens")
     return Examples(np.concatenate(values), entries, tokenizer.classes)
-
-
-@dataclass(frozen=True)
-class LabelledTexts:
-    """Texts to classify, with the class and the user of each, and the name of its row.
-
-    `classes` are the class names in their order, if the source has one.
-    """
-
-    texts: Sequence[str]
-    labels: Sequence[str]
-    users: Sequence[str | None]
-    rows: Sequence[str]
-    classes: tuple[str, ...] | None = None
 
 
 def texts_of(
@@ -151,13 +138,7 @@ def classified_parts(sources: Sequence[LabelledTexts], options: SourceOptions, n
         return []
     tokenizer = open_tokenizer(options.tokenizer)
     tokens = options.tokens or usual_length(sources[0].texts, tokenizer)
-    parts = [
-        replace(
-            texts_to_classify(source.texts, source.labels, source.users, source.rows, tokenizer, tokens=tokens),
-            classes=source.classes,
-        )
-        for source in sources
-    ]
+    parts = [texts_to_classify(source, tokenizer, tokens=tokens) for source in sources]
     full = sum(int((part.values[:, -1] != PADDING).sum()) for part in parts)
     if full:
         note(f"a text has at most {tokens} tokens; {count_of(full, 'text')} may be cut; to keep more, add --tokens")

@@ -11,7 +11,7 @@ from tokenizers import Tokenizer, models, pre_tokenizers, processors
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import TextError
 from fedbus.data.examples import with_classes, write_examples
-from fedbus.data.preparing.text_examples import texts_to_classify
+from fedbus.data.preparing.text_examples import LabelledTexts, texts_to_classify
 from fedbus.data.tokens import MAX_BYTES, MAX_TOKENS, PADDING, open_tokenizer, usual_length
 
 WORDS = ("[PAD]", "[CLS]", "[SEP]", "[UNK]", "win", "a", "prize", "see", "you")
@@ -38,7 +38,7 @@ def test_texts_are_cut_and_padded_between_special_tokens(tokenizer_file: Path, t
     )
     # A folder that contains a tokenizer.json is as good as the file.
     tokenizer = open_tokenizer(tokenizer_file.parent)
-    examples = texts_to_classify(texts, labels, users, rows, tokenizer, tokens=5)
+    examples = texts_to_classify(LabelledTexts(texts, labels, users, rows), tokenizer, tokens=5)
     assert examples.values.tolist() == [[1, 4, 5, 6, 2], [1, 7, 8, 2, PADDING], [1, 7, 8, 4, 2]]
     assert [(entry.id, entry.label, entry.user) for entry in examples.entries] == [
         ("row 0", "spam", "al"), ("row 1", "ham", None), ("row 4", None, "bo")
@@ -56,7 +56,9 @@ def test_the_length_for_which_a_tokenizer_was_saved_does_not_cut_windows(tokeniz
 
 
 def test_bytes_are_the_default_tokens() -> None:
-    examples = texts_to_classify(["é\ud800", "abcdef"], ["a", "b"], [None] * 2, ["1", "2"], open_tokenizer(), tokens=4)
+    examples = texts_to_classify(
+        LabelledTexts(["é\ud800", "abcdef"], ["a", "b"], [None] * 2, ["1", "2"]), open_tokenizer(), tokens=4
+    )
     assert examples.values.tolist() == [[0xC3, 0xA9, ord("?"), PADDING], [*b"abcd"]]
 
 
@@ -72,6 +74,6 @@ def test_the_default_length_cuts_few_texts(tokenizer_file: Path) -> None:
 def test_texts_need_room_and_content(tokenizer_file: Path) -> None:
     tokenizer = open_tokenizer(tokenizer_file)
     with pytest.raises(TextError, match="2 tokens have no room for text beside 2 special tokens"):
-        texts_to_classify(["a"], ["x"], [None], ["1"], tokenizer, tokens=2)
+        texts_to_classify(LabelledTexts(["a"], ["x"], [None], ["1"]), tokenizer, tokens=2)
     with pytest.raises(TextError, match="all texts are empty"):
-        texts_to_classify(["", " "], ["x"] * 2, [None] * 2, ["1", "2"], tokenizer)
+        texts_to_classify(LabelledTexts(["", " "], ["x"] * 2, [None] * 2, ["1", "2"]), tokenizer, tokens=16)
