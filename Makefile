@@ -67,6 +67,7 @@ lint: setup-dev  ## Check style, types and layers.
 
 docs: setup-dev  ## Write anew what of the documentation follows from the code.
 	@$(PY) docs/draw_architecture.py
+	@$(PY) docs/write_errors.py
 	@$(PY) docs/write_protocol.py
 	@$(PY) docs/write_reference.py
 	@$(PY) docs/write_typescript.py

@@ -6,51 +6,57 @@ from fedbus.bus.errors import FedbusError
 
 
 class ManifestError(FedbusError):
-    """An artifact manifest is missing or malformed, or describes another type of model than needed."""
+    """The folder has no valid manifest. Build it with `fedbus artifacts build`."""
 
     code = "artifact_manifest_invalid"
 
 
 class ArtifactIntegrityError(FedbusError):
-    """An artifact file is missing, or its size or SHA-256 differs from the manifest."""
+    """A file has changed since the artifacts were built. Build them again."""
 
     code = "artifact_hash_mismatch"
 
 
 class OptimizerModelError(FedbusError):
-    """An optimizer model, the ONNX graph that updates the parameters, is malformed or lacks its learning rate."""
+    """The optimizer model is malformed or has no learning rate. Build the artifacts with this version."""
 
     code = "optimizer_model_invalid"
 
 
 class EngineError(FedbusError):
-    """A native training engine received invalid input or could not load its artifacts."""
+    """The native engine got invalid input or could not load its artifacts.
+
+    Build the artifacts again, or check their version with `fedbus artifacts show DIR`.
+    """
 
     code = "native_engine_failed"
 
 
 class ExportError(FedbusError):
-    """A model cannot be turned into training artifacts."""
+    """The model cannot be exported to training artifacts. The message says what is missing."""
 
     code = "export_failed"
 
 
 class ModelExportError(FedbusError):
-    """A trained model cannot be exported, or an exported model cannot be read."""
+    """The trained model cannot be written in this format, or a file does not contain one.
+
+    Artifacts of earlier versions need `--base DIR`, the folder of the original model. Without `--format`, unavailable
+    formats are skipped.
+    """
 
     code = "model_not_exportable"
 
 
 class SelfCheckError(ExportError):
-    """New artifacts compute other results than the torch model that they were built from.
-
-    The error also occurs when a frozen backbone in float16 or int8 differs too much from float32.
-    """
+    """The new artifacts do not compute the same as PyTorch. Nothing was written. Report this with the model's name."""
 
     code = "artifact_self_check_failed"
 
 
 class TrainModeError(ExportError):
-    """The training mode is unknown or does not fit the model."""
+    """Use `head`, `head-weight`, `last-K`, `lora:R`, `full` or a pattern of parameter names, as far as the model
+    supports it.
+    """
 
     code = "train_mode_invalid"

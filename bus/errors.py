@@ -10,7 +10,7 @@ class FedbusError(Exception):
     """Base of all errors that fedbus raises on purpose.
 
     Attributes:
-        code: stable, machine-readable name of the error; documented in ``docs/errors.md``.
+        code: stable, machine-readable name of the error; ``docs/errors.md`` shows the class's docstring for it.
         hint: what the reader can do about it, or an empty string.
     """
 
@@ -30,127 +30,194 @@ class FedbusError(Exception):
 
 
 class MalformedEventError(FedbusError):
-    """A message on the bus is not a valid event for this version."""
+    """A message is not a valid CloudEvents 1.0 event, has an unknown type, violates its schema, or is too large.
+
+    Agents move it to the [dead letters](maintenance.md#dead-letters). Correct the publisher; `docs/asyncapi.json`
+    contains the schemas.
+    """
 
     code = "malformed_event"
 
 
 class MalformedSubjectError(FedbusError):
-    """A subject, or a name that would become part of one, breaks the naming rules."""
+    """A run, user or client name is invalid.
+
+    Use 1 to 64 letters, digits, `-` and `_`, beginning with a letter or digit.
+    """
 
     code = "malformed_subject"
 
 
 class ConflictingEventError(FedbusError):
-    """The subject of a write-once event has an event with other data already."""
+    """A write-once event already exists with different data, and the first one counts.
+
+    Use another run, round or user name.
+    """
 
     code = "conflicting_event"
 
 
 class BrokerUnavailableError(FedbusError):
-    """The NATS server cannot be reached or refuses the connection."""
+    """The NATS server is unreachable or rejects the login.
+
+    Agents keep trying; commands stop after a few seconds. Start a broker (`fedbus broker`) or correct `NATS_URL`. For a
+    rejected login, check `NATS_TOKEN`, `NATS_USER` and `NATS_PASSWORD`, or `NATS_CREDS`. With TLS, check `NATS_CA`.
+    """
 
     code = "broker_unavailable"
 
 
 class BrokerReplacedError(BrokerUnavailableError):
-    """After a reconnect, the broker does not have the events that this process has read."""
+    """The broker came back without events that this process had read: its store is empty or an older copy.
+
+    Restart the process to continue with this broker, or start the broker with its earlier store.
+    """
 
     code = "broker_replaced"
 
 
 class BrokerOutdatedError(BrokerUnavailableError):
-    """The broker can be reached, but its logins have the permissions of an earlier version."""
+    """An earlier version of fedbus started this broker, and its logins lack permissions.
+
+    Restart the broker with this version. For your own nats-server, run `fedbus nats-config` again and reload it.
+    Waiting agents then continue. See [upgrading](upgrading.md).
+    """
 
     code = "broker_outdated"
 
 
 class ServerTooOldError(BrokerUnavailableError):
-    """The nats-server lacks features that fedbus needs."""
+    """fedbus needs nats-server 2.10 or later ([why](deployment.md#your-own-nats-server)).
+
+    Upgrade the server, or use `fedbus broker`. Waiting agents then continue.
+    """
 
     code = "server_too_old"
 
 
 class JetStreamMissingError(BrokerUnavailableError):
-    """The broker can be reached, but JetStream is not enabled for this account."""
+    """JetStream is not enabled on the broker or for this account.
+
+    Start it with `nats-server -js`, add `jetstream: enabled` to the account, or use `fedbus broker`.
+    """
 
     code = "jetstream_missing"
 
 
 class StreamTakenError(FedbusError):
-    """Another application on the broker has a stream with a name or subject that fedbus needs."""
+    """Another application has a stream with a name or subjects that fedbus needs.
+
+    fedbus changed nothing. Set `NATS_URL` to another server, or [separate both](deployment.md#shared-server).
+    """
 
     code = "stream_taken"
 
 
 class StreamRefusedError(FedbusError):
-    """The broker refuses to create or change one of fedbus's streams, for instance because it lacks storage."""
+    """The broker does not create or update a stream, usually because the account's limits for storage or streams are
+    too low.
+
+    Its reason follows. Streams created by this attempt are deleted again if the login allows it.
+    """
 
     code = "stream_refused"
 
 
 class NoStreamsError(FedbusError):
-    """The broker does not have fedbus's streams, so there is nothing to read."""
+    """This command only reads, and the broker at `NATS_URL` has no streams of fedbus.
+
+    Correct `NATS_URL`, or create the streams with `fedbus streams`.
+    """
 
     code = "no_streams"
 
 
 class PermissionDeniedError(FedbusError):
-    """The broker does not allow this login to publish on a subject."""
+    """The broker does not let this user publish on this subject.
+
+    Log in as the role that owns the event, or use the permissions that `fedbus nats-config` writes.
+    """
 
     code = "permission_denied"
 
 
 class ServerStartError(FedbusError):
-    """The embedded nats-server is not installed, or did not become ready."""
+    """The embedded nats-server is not installed or did not start; the message contains the end of its log.
+
+    If the log names a stream, its files are damaged: restore a backup. Otherwise, install fedbus again or check whether
+    the disk is full.
+    """
 
     code = "server_start"
 
 
 class StoreLockedError(FedbusError):
-    """Another process uses this store directory."""
+    """Another process uses this store. Stop it (the message contains its ID), or choose another `--store`."""
 
     code = "store_locked"
 
 
 class PortTakenError(FedbusError):
-    """A port that fedbus should listen on is in use, or this process may not use it."""
+    """The port is in use.
+
+    Choose another one, or 0 for a free one: `--port` or `FEDBUS_GATEWAY_PORT` for the dashboard, `--nats-port` or
+    `FEDBUS_BROKER_PORT` for the broker, `--metrics-port` (five in a row) or `FEDBUS_METRICS_PORT` for metrics.
+    """
 
     code = "port_taken"
 
 
 class HostUnusableError(FedbusError):
-    """The address that fedbus should listen on does not belong to this machine, or the host name cannot be resolved."""
+    """The address to listen on does not belong to this machine.
+
+    Correct `--host`, `FEDBUS_GATEWAY_HOST` or `FEDBUS_METRICS_HOST`. `127.0.0.1` accepts connections from this machine
+    only, `0.0.0.0` from all.
+    """
 
     code = "host_unusable"
 
 
 class ObjectMissingError(FedbusError):
-    """The object store does not have a referenced object."""
+    """An object that an event refers to does not exist: it was deleted, belongs to another broker, or `fedbus gc` ran
+    with too short an age.
+
+    Store it again from its source. If a recording lacks it, record again with `--include all`. As the `code` of
+    `round.failed`, it means that the run has ended: start another one.
+    """
 
     code = "object_missing"
 
 
 class ObjectCorruptError(FedbusError):
-    """The bytes of an object do not match the digest or size in its reference."""
+    """The bytes do not match the object's digest or size.
+
+    Store the object again, and check the broker's disk. As the `code` of `round.failed`, it means the same as
+    `object_missing`.
+    """
 
     code = "object_corrupt"
 
 
 class ObjectTimeoutError(FedbusError):
-    """The chunks of an object stopped arriving before it was complete."""
+    """The broker stopped sending an object. Try again, and check the broker's load and the connection."""
 
     code = "object_timeout"
 
 
 class MalformedRecordingError(FedbusError):
-    """A recording is damaged, incomplete or of an unknown version."""
+    """A recording is damaged, truncated, too large, or from a later version; the message names the line.
+
+    Record the run again, or upgrade fedbus.
+    """
 
     code = "malformed_recording"
 
 
 class NoWordsError(FedbusError):
-    """This process has not imported any event classes, so it cannot read events."""
+    """The process reads events but has imported no event classes.
+
+    Import `fedbus.agents.core.schemas.events`, or the module with your events, before you use the bus.
+    """
 
     code = "no_words"
 

@@ -10,73 +10,94 @@ from fedbus.bus.errors import FedbusError
 
 
 class DatasetError(FedbusError):
-    """A dataset folder is missing, malformed or does not match its manifest."""
+    """A dataset folder is missing, malformed, or does not match its manifest. Create one with `fedbus data prepare`."""
 
     code = "dataset_invalid"
 
 
 class DatasetIntegrityError(DatasetError):
-    """A file of a dataset folder is missing or does not match the SHA-256 in the manifest."""
+    """A file of the dataset has changed since it was created. Create the dataset again."""
 
     code = "dataset_hash_mismatch"
 
 
 class SourceMissingError(FedbusError):
-    """Files or a package needed to read a dataset are not installed."""
+    """Source files, or the library that reads them, are missing. The message says where to get them."""
 
     code = "dataset_source_missing"
 
 
 class IdxError(FedbusError):
-    """A file is not a well-formed IDX file of the expected rank."""
+    """A file is not a valid IDX file. Download it again."""
 
     code = "idx_malformed"
 
 
 class UserDatasetError(FedbusError):
-    """The bytes of a user dataset are malformed or exceed the limits."""
+    """The object with a user's examples is invalid or too large. Check which program published the dataset."""
 
     code = "shard_malformed"
 
 
 class PartitionError(FedbusError):
-    """The partition scheme is unknown or malformed, or needs more examples, labels or owners than the dataset has."""
+    """The dataset has too few examples, labels or users for this partition, or the scheme does not exist.
+
+    Use fewer users or examples, or [another scheme](data.md#partition-data-across-users).
+    """
 
     code = "partition_impossible"
 
 
 class ImageFileError(FedbusError):
-    """A file cannot be used as an image, for example because it is damaged or too large to decode."""
+    """A file is not an image, is damaged, or is too large. It is skipped and listed."""
 
     code = "picture_unreadable"
 
 
 class TableError(FedbusError):
-    """A CSV or NPZ file or a folder saved by `datasets` cannot be read, or lacks a column or values."""
+    """A table is unreadable, lacks a column, or contains text where a number is needed; the message names row and
+    column.
+
+    Correct the file, or choose columns with `--label`, `--user` and `--column`.
+    """
 
     code = "table_unusable"
 
 
 class TextError(FedbusError):
-    """A text or its tokenizer cannot be read, or the text is too short for one example."""
+    """A text is not UTF-8 or shorter than one example, a tokenizer is not a `tokenizer.json`, or `--user-pattern`
+    matches no line.
+
+    If each name is alone on its line, the pattern must match the whole line. For short texts, use a smaller `--tokens`.
+    """
 
     code = "text_unusable"
 
 
 class ArchiveError(FedbusError):
-    """A ZIP or tar file is damaged, encrypted or too large, or would write outside its folder."""
+    """An archive is damaged, protected by a password or too large, or has files that would be written outside its
+    folder.
+
+    Unpack it yourself, and use the folder.
+    """
 
     code = "archive_unusable"
 
 
 class PreparationError(FedbusError):
-    """Data cannot be prepared with the given options."""
+    """The data cannot be prepared with these options, or there is none.
+
+    The message contains the reason. Options that would have no effect are rejected too.
+    """
 
     code = "preparation_failed"
 
 
 class QuestionError(PreparationError):
     """The data can be read in several ways, and only their owner knows which one is right.
+
+    The message shows the values in question. Add the option that the hint names, or answer the question in the
+    dashboard.
 
     Args:
         message: the cause, with the values that show it.
@@ -94,13 +115,20 @@ class QuestionError(PreparationError):
 
 
 class ClassNamesError(FedbusError):
-    """A file of class names cannot be read, is a table or has fewer than two classes, or a name is too long."""
+    """A file of class names is unreadable, has fewer than two names, or is a table.
+
+    Write one name per line, a JSON list, or the `id2label` of a model's `config.json`. For a table, pass the prepared
+    dataset: `--labels DATASET_FOLDER`. Names can have up to 200 characters.
+    """
 
     code = "class_names_invalid"
 
 
 class ExchangeError(FedbusError):
-    """A JSON file of images or labels is malformed or cannot be read, or there are labels without an image."""
+    """A file of labels or data URLs is invalid.
+
+    It must be a JSON object from image ID to text. Omit images without a label.
+    """
 
     code = "exchange_malformed"
 

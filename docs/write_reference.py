@@ -38,7 +38,7 @@ from fedbus.bus.schemas.values import MAX_USERS
 
 FOLDER = Path(__file__).resolve().parent / "reference"
 ROOT = FOLDER.parents[1]
-EXPLANATIONS: dict[str, dict[str, str]] = tomllib.loads((ROOT / "docs" / "explanations.toml").read_text())
+HTTP_PATHS: dict[str, str] = tomllib.loads((ROOT / "docs" / "http_paths.toml").read_text())
 WRITTEN = "Generated from the code by `make docs`."
 
 
@@ -246,7 +246,7 @@ def _variables(settings_class: type[BaseSettings]) -> Iterator[tuple[str, ...]]:
             f"`{variable_name}`",
             cell(words),
             code(default),
-            cell(EXPLANATIONS["settings"].get(variable_name, field.description or "")),
+            cell(field.description or ""),
         )
 
 
@@ -273,8 +273,8 @@ def http() -> str:
     Raises:
         AssertionError: a path has no description, or a description no path.
     """
-    roles, texts = {EARLIER.get(path, path): role for path, role in routes()}, EXPLANATIONS["http"]
-    assert roles.keys() == texts.keys(), f"explanations.toml: {roles.keys() ^ texts.keys()}"
+    roles, texts = {EARLIER.get(path, path): role for path, role in routes()}, HTTP_PATHS
+    assert roles.keys() == texts.keys(), f"http_paths.toml: {roles.keys() ^ texts.keys()}"
     rows = ((f"`{path}`", roles[path], text) for path, text in texts.items())
     return "\n\n".join(
         [

@@ -22,7 +22,7 @@ from fedbus.bus.schemas.payload import Payload
 
 
 class RunFailedError(FedbusError):
-    """The run failed. The message gives the reason.
+    """The run that a program waits for (`await run.wait()`) has failed; the message contains the reason.
 
     Attributes:
         run: The failed run if it was simulated, with its events and tables.

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 class WrongArgumentError(FedbusError):
-    """An argument of a function has the wrong type."""
+    """An argument of a Python function has the wrong type. The hint shows how to make the right one."""
 
     code = "wrong_argument"
 

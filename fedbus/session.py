@@ -39,7 +39,10 @@ if TYPE_CHECKING:
 
 
 class DisconnectedError(FedbusError):
-    """The ``async with`` block of this fedbus has ended."""
+    """A program used a run after the `async with` block of its fedbus had ended.
+
+    `run.view` and `run.table` still work. For new data, stay in the block or connect again.
+    """
 
     code = "disconnected"
 

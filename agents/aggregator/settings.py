@@ -19,7 +19,7 @@ class AggregatorSettings(BaseSettings):
     split_mb: float = Field(
         default=SPLIT_MB,
         ge=0,
-        description="minimum total megabytes of a round's updates for several aggregators to share the work",
-        # The second name is that of earlier versions.
         validation_alias=AliasChoices("FEDBUS_AGGREGATOR_SPLIT_MB", "FEDBUS_AGGREGATOR_SHARED_MB"),
+        description="megabytes of a round's updates from which [several "
+        "aggregators](../deployment.md#several-instances-of-an-agent) split it",
     )

@@ -20,13 +20,17 @@ _UNKNOWN_AUTHORITY = frozenset({18, 19, 20, 21})
 
 
 class AuthorityUnusableError(FedbusError):
-    """The file of the certificate authority is missing or is not PEM."""
+    """A native client cannot read the certificate authority. `FEDBUS_GATEWAY_CA` must name a PEM file."""
 
     code = "authority_unusable"
 
 
 class GatewayUnreachableError(FedbusError):
-    """The gateway does not answer."""
+    """The gateway does not answer.
+
+    Check its address (`--gateway`, `FEDBUS_GATEWAY_URL`), and start `fedbus up` or `fedbus agent gateway`. `fedbus
+    dashboard` still prints the address, and exits with 1.
+    """
 
     code = "gateway_unreachable"
 

@@ -45,7 +45,11 @@ _FATAL_STATUSES: dict[int, str] = {
 
 
 class GatewayRefusedError(FedbusError):
-    """The gateway refuses this client."""
+    """The gateway rejects this client permanently.
+
+    Check `--gateway` and `--token`, and that both have the same version. If a proxy does not forward WebSocket
+    upgrades, [correct its settings](deployment.md#behind-a-proxy).
+    """
 
     code = "gateway_refused"
 

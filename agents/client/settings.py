@@ -15,9 +15,12 @@ class ClientSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix="FEDBUS_GATEWAY_", env_ignore_empty=True, frozen=True, extra="ignore")
 
-    url: str = Field(default=DEFAULT_GATEWAY_URL, description="URL of the gateway")
-    join_token: SecretStr = Field(default=SecretStr(""), description="token with which clients join the gateway")
-    admin_token: SecretStr = Field(
-        default=SecretStr(""), description="token with which an operator lists the connected clients"
+    url: str = Field(default=DEFAULT_GATEWAY_URL, description="address of the gateway")
+    join_token: SecretStr = Field(
+        default=SecretStr(""),
+        description="for the gateway: a [token](../security.md#tokens) that allows training. For a client: its token",
     )
-    ca: Path | None = Field(default=None, description="PEM file of the certificate authority of an https gateway")
+    admin_token: SecretStr = Field(
+        default=SecretStr(""), description="admin token for `fedbus clients` and `fedbus top`. Default: a new one"
+    )
+    ca: Path | None = Field(default=None, description="PEM file of the authority that signed the gateway's certificate")

@@ -56,13 +56,16 @@ _WINDOW_S = 0.1
 
 
 class MalformedObjectError(FedbusError):
-    """An object that a task refers to has an unexpected format."""
+    """An object that a task refers to is not valid JSON of the expected kind.
+
+    The client returns the task. Check which program published the run or plan.
+    """
 
     code = "malformed_object"
 
 
 class TaskGivenUpError(FedbusError):
-    """The gateway revoked the task, or the client stops."""
+    """The gateway revoked the task while the client worked on it. Nothing to do."""
 
     code = "task_given_up"
 

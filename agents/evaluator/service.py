@@ -48,7 +48,11 @@ log = logging.getLogger(__name__)
 
 
 class EvaluationError(FedbusError):
-    """A model cannot be evaluated, and retrying would not help. For example, the artifacts do not fit the dataset."""
+    """The evaluator cannot compare the models: held-out data has no labels or other classes, or a model has the wrong
+    size.
+
+    Correct the dataset and start another run.
+    """
 
     code = "evaluation_impossible"
 

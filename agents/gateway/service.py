@@ -27,7 +27,10 @@ log = logging.getLogger(__name__)
 
 
 class TlsFilesError(FedbusError):
-    """The gateway's certificate or key is missing or unusable."""
+    """The gateway's certificate or key is missing or invalid.
+
+    `FEDBUS_GATEWAY_TLS_CERT` (optionally with its chain) and `FEDBUS_GATEWAY_TLS_KEY` must be matching PEM files.
+    """
 
     code = "tls_files"
 

@@ -19,65 +19,101 @@ class GatewaySettings(BaseSettings, Limits):
         env_prefix="FEDBUS_GATEWAY_", env_ignore_empty=True, frozen=True, extra="ignore", populate_by_name=True
     )
 
-    host: str = Field(default="127.0.0.1", description="address to listen on")
-    port: int = Field(default=8700, ge=0, le=65535, description="port to listen on; 0 picks a free one")
+    host: str = Field(default="127.0.0.1", description="address to listen on. `fedbus up` uses `--host` instead")
+    port: int = Field(
+        default=8700, ge=0, le=65535, description="port to listen on, unless `--port` is given; 0: a free port"
+    )
     join_token: SecretStr | None = Field(
-        default=None, description="a token for training, in addition to those from `fedbus token create`"
+        default=None,
+        description="for the gateway: a [token](../security.md#tokens) that allows training. For a client: its token",
     )
     operator_password: SecretStr | None = Field(
         default=None,
-        description="password of the role cli at the broker; lets administrators manage runs in the dashboard",
+        description="password of the role `cli` on the broker, which lets administrators manage runs on the "
+        "dashboard. Leave it unset if [third parties](../security.md#gateways-for-third-party-clients) "
+        "reach the gateway",
     )
-    origins: TextList = Field(default=(), description="other web origins whose pages may connect, separated by commas")
-    hosts: TextList = Field(default=(), description="host names of the gateway besides localhost, separated by commas")
-    static_dir: Path = Field(default=PAGE, description="folder of the built dashboard")
+    origins: TextList = Field(
+        default=(), description="other web origins that may connect, separated by commas, such as `https://a.example`"
+    )
+    hosts: TextList = Field(
+        default=(),
+        description="names under which the gateway is reached, for example behind a proxy, separated by commas or as "
+        "a JSON list. Addresses, `localhost` and the machine's own name always work. Requests to other "
+        "names are rejected ([`host`](../errors.md#host)) if clients need no token",
+    )
+    static_dir: Path = Field(default=PAGE, description="folder with the built dashboard")
     isolation: bool = Field(
-        default=True, description="send the headers for cross-origin isolation, which threads in the browser need"
+        default=True, description="cross-origin isolation, which browsers require for several threads"
     )
     spool_dir: Path = Field(
-        default=Path(".fedbus/spool"), description="folder for unfinished uploads; several gateways can share it"
+        default=Path(".fedbus/spool"),
+        description="folder for unfinished uploads. Keep it across restarts. If several gateways share it, clients "
+        "can resume an upload at any of them",
     )
     data_dir: Path = Field(
-        default=Path(".fedbus/data"), description="folder for data that administrators upload in the dashboard"
+        default=Path(".fedbus/data"),
+        description="folder for [data from the dashboard](../guides/dashboard.md#use-your-own-data). Several gateways"
+        " behind one address each have their own, so the load balancer has to send a visitor always to "
+        "the same one",
     )
     max_data_bytes: int = Field(
-        default=20_000_000_000, ge=1, description="size of all uploaded data together, as they were sent"
+        default=20_000_000_000,
+        ge=1,
+        description="size of all uploaded data together. Prepared datasets and models need further space",
     )
-    max_data_files: int = Field(default=50_000, ge=1, description="files in one upload; a ZIP file counts as one")
+    max_data_files: int = Field(default=50_000, ge=1, description="files in one upload. A ZIP file counts as one")
     data_days: float = Field(
-        default=30.0, gt=0, le=36_500, description="days without use after which uploaded data are deleted"
+        default=30.0,
+        gt=0,
+        le=36_500,
+        description="days without use after which uploaded data are deleted. An unfinished upload is deleted after "
+        "one day",
     )
-    url_file: Path | None = Field(default=None, description="file that the gateway writes its URL to once it listens")
+    url_file: Path | None = Field(
+        default=None, description="file to which the gateway writes its address when it listens"
+    )
     max_watchers: int = Field(default=64, ge=0, le=10_000, description="open event feeds")
-    max_token_watchers: int = Field(default=16, ge=1, le=10_000, description="open event feeds of one token")
+    max_token_watchers: int = Field(
+        default=16, ge=1, le=10_000, description="open event feeds for each token; without tokens, for all together"
+    )
     max_failures: int = Field(
         default=30,
         ge=1,
         le=100_000,
-        description="wrong tokens per minute from one address before more get the error `too_many_failures`",
+        description="wrong tokens per minute from one address. After that, only valid tokens work "
+        "([`too_many_failures`](../errors.md#too_many_failures))",
     )
-    max_connections: int = Field(default=4_096, ge=16, le=1_000_000, description="open sockets of all kinds")
+    max_connections: int = Field(
+        default=4_096,
+        ge=16,
+        le=1_000_000,
+        description="open sockets. A new one replaces one without a request, of the address with the most sockets",
+    )
     request_s: float = Field(
-        default=10.0, gt=0, le=300, description="seconds for the head of an HTTP request to arrive"
+        default=10.0,
+        gt=0,
+        le=300,
+        description="seconds for the head of a request to arrive, with TLS including the handshake",
     )
     stall_s: float = Field(
-        default=60.0,
-        gt=0,
-        le=3_600,
-        description="seconds without reading after which a client's connection is closed",
+        default=60.0, gt=0, le=3_600, description="seconds for a reader to accept the next part of a response"
     )
     tls_cert: Path | None = Field(
-        default=None, description="certificate chain (PEM); the gateway then serves only https and wss"
+        default=None,
+        description="PEM file with the certificate chain. With it, the gateway serves only `https` and `wss`",
     )
-    tls_key: Path | None = Field(default=None, description="private key of the certificate (PEM)")
+    tls_key: Path | None = Field(default=None, description="PEM file with the private key")
     hsts_s: int | None = Field(
-        default=None, ge=0, description="max-age of Strict-Transport-Security with TLS; 0 removes it from browsers"
+        default=None,
+        ge=0,
+        description="with TLS, seconds for which browsers refuse plain HTTP on [every port of this "
+        "host](../security.md#tls); 0 removes that from browsers",
     )
     ban_s: float = Field(
         default=BAN_S,
         ge=0,
         le=86_400,
-        description="seconds that a banned client is refused",
-        # The second name is that of earlier versions.
         validation_alias=AliasChoices("FEDBUS_GATEWAY_BAN_S", "FEDBUS_GATEWAY_SHUT_OUT_S"),
+        description="seconds for which a client is banned",
     )

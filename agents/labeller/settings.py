@@ -61,47 +61,48 @@ class LabellerSettings(BaseSettings):
 
     cache: Path = Field(
         default_factory=lambda: cache_folder() / "labels.sqlite",
-        description="SQLite file that keeps the answers of models",
+        description="SQLite file with the answers of models. Default: `~/.cache/fedbus/labels.sqlite`",
     )
     labels_file: Path | None = Field(
         default=None,
         validation_alias="FEDBUS_LABELS_FILE",
-        description="JSON file with the labels for the provider recorded",
+        description="file of the provider `recorded`, written by `fedbus data labels run`, `review` or `match`",
     )
     prices: Path | None = Field(
-        default=None, description="TOML file with models and prices that adds to the shipped one"
+        default=None, description="TOML file with the [prices](../guides/labels.md#costs) of further models"
     )
     request: Annotated[dict[str, Any], NoDecode, BeforeValidator(_parameters)] = Field(
         default_factory=dict,
-        description="additional parameters of each request, as a JSON object; null removes a parameter",
+        description="JSON object with [further parameters](../guides/labels.md#request-parameters) for each request; "
+        "null removes one",
     )
-    max_cost: float | None = Field(
-        default=None, gt=0, description="limit for the cost of labelling one run, in US dollars"
+    max_cost: float | None = Field(default=None, gt=0, description="US dollars that one run may spend")
+    attempts: int = Field(
+        default=6, ge=1, le=20, description="attempts for each request; at most 3 until the API has answered one"
     )
-    attempts: int = Field(default=6, ge=1, le=20, description="number of attempts for one request")
-    request_timeout_s: float = Field(
-        default=60.0, gt=0, le=3_600, description="seconds until a request without a complete answer is cancelled"
-    )
+    request_timeout_s: float = Field(default=60.0, gt=0, le=3_600, description="seconds for each request")
     max_backoff_s: float = Field(
-        default=30.0, gt=0, le=3_600, description="longest wait between attempts, in seconds, if the server names none"
+        default=30.0,
+        gt=0,
+        le=3_600,
+        description="longest wait between attempts in seconds, unless the API asks for more",
     )
     match_threshold: float = Field(
-        default=88.0,
-        ge=0,
-        le=100,
-        description="similarity, in percent, from which an answer counts as a misspelled class name",
+        default=88.0, ge=0, le=100, description="minimum similarity for answers that are spelled differently"
     )
     min_probability: Annotated[float, Field(ge=0, lt=1), WrapValidator(_probability)] = Field(
         default=0.4,
         description="probability that an image classifier must give its best class; other images get no label",
     )
     openai_api_key: SecretStr | None = Field(
-        default=None, validation_alias="OPENAI_API_KEY", description="key for the API of the provider openai"
+        default=None,
+        validation_alias="OPENAI_API_KEY",
+        description="for the provider [`openai`](../guides/labels.md#label-with-a-vision-model)",
     )
     openai_base_url: str | None = Field(
         default=None,
         validation_alias="OPENAI_BASE_URL",
-        description="address of an OpenAI-compatible server, such as http://127.0.0.1:11434/v1; default: OpenAI",
+        description="address of the API. Requests to this machine never use a proxy",
     )
 
     def base_url(self) -> str | None:

@@ -28,7 +28,10 @@ _CHUNK_BYTES = 1 << 17
 
 
 class SiteUnknownError(FedbusError):
-    """A folder or a file does not describe an edge site."""
+    """The path is not an edge site.
+
+    `fedbus site prepare DATASET --name NAME -o FOLDER` creates one. `fedbus run start --site` needs its `site.json`.
+    """
 
     code = "site_unknown"
 

@@ -29,7 +29,7 @@ Less similar names are assumed to belong to other programs."""
 
 
 class SettingsError(FedbusError):
-    """An environment variable has an invalid value."""
+    """An environment variable has an invalid value; the message names it. See [settings](reference/settings.md)."""
 
     code = "settings_invalid"
 
@@ -59,10 +59,14 @@ class ProcessSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix=PREFIX, env_ignore_empty=True, frozen=True, extra="ignore")
 
-    log_json: bool = Field(default=False, description="write the log as one JSON object per line")
+    log_json: bool = Field(default=False, description="`1` writes logs as JSON lines")
     crash_at: str = ""
     crash_once: Path | None = None
-    strategies: str = ""
+    strategies: str = Field(
+        default="",
+        description="your own [strategies](../strategies.md#write-a-strategy) that dispatcher, aggregator and "
+        "commands may import: modules or `module:Class`, separated by commas",
+    )
 
 
 class MetricsSettings(BaseSettings):
@@ -70,12 +74,13 @@ class MetricsSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix="FEDBUS_METRICS_", env_ignore_empty=True, frozen=True, extra="ignore")
 
-    host: str = Field(default="127.0.0.1", description="address on which the metrics server listens")
+    host: str = Field(default="127.0.0.1", description="address for metrics, which anyone who reaches it can read")
     port: int | None = Field(
         default=None,
         ge=0,
         le=65_535,
-        description="port of the metrics server; 0 picks a free one; without it, no metrics are served",
+        description="port for [metrics](../monitoring.md#metrics); 0: a free port, which the log names. Default: no "
+        "metrics",
     )
 
 
@@ -84,8 +89,15 @@ class SiteSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix="FEDBUS_SITE_", env_ignore_empty=True, frozen=True, extra="ignore")
 
-    folder: Path | None = Field(default=None, description="folder that fedbus site prepare wrote")
-    hub: SecretStr | None = Field(default=None, description="address of the hub's broker, with the login for sites")
+    folder: Path | None = Field(
+        default=None,
+        description="edge sites: folder written by `fedbus site prepare`. The agent then works only for this site",
+    )
+    hub: SecretStr | None = Field(
+        default=None,
+        description="[edge sites](../guides/edge_site.md): address of the hub's broker with the login of sites; "
+        "several of one cluster are separated by commas",
+    )
 
 
 @functools.cache

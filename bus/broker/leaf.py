@@ -19,7 +19,10 @@ _API, _API_AT_HUB = "$JS.API", f"$JS.{DOMAIN}.API"
 
 
 class HubAddressError(FedbusError):
-    """The hub address for edge sites is invalid."""
+    """The hub's address must have the form `nats://site:PASSWORD@HOST:PORT`, in `FEDBUS_SITE_HUB` or `--hub`.
+
+    `fedbus env site` prints it at a hub that runs with `fedbus up --sites PORT`.
+    """
 
     code = "hub_address"
 

@@ -43,16 +43,32 @@ class BusSettings(BaseSettings):
         env_prefix="NATS_", env_ignore_empty=True, frozen=True, extra="ignore", populate_by_name=True
     )
 
-    url: str = Field(default=DEFAULT_URL, min_length=1)
-    replicas: int | None = Field(default=None, validation_alias="FEDBUS_REPLICAS")
-    token: SecretStr | None = None
-    user: str | None = None
-    password: SecretStr | None = None
-    creds: Path | None = None
-    ca: Path | None = None
-    cert: Path | None = None
-    key: Path | None = None
-    inbox_prefix: str = Field(default_factory=lambda fields: inbox_prefix(fields["user"]), min_length=1)
+    url: str = Field(
+        default=DEFAULT_URL,
+        min_length=1,
+        description="address of the broker, or of several of one cluster, separated by commas. If one begins with "
+        "`tls://`, logins are sent only to servers with TLS",
+    )
+    replicas: int | None = Field(
+        default=None,
+        validation_alias="FEDBUS_REPLICAS",
+        description="copies of each stream in a cluster: 1, 3 or 5. Only commands of the operator use it. Default: as"
+        " before; all brokers with `--cluster`",
+    )
+    token: SecretStr | None = Field(default=None, description="token, if the broker has one token for all")
+    user: str | None = Field(default=None, description="user name of the login")
+    password: SecretStr | None = Field(default=None, description="password of the login")
+    creds: Path | None = Field(default=None, description="credentials file, instead of a login")
+    ca: Path | None = Field(default=None, description="PEM file of the authority that signed the broker's certificate")
+    cert: Path | None = Field(
+        default=None, description="PEM file with a client certificate, if the broker requires one"
+    )
+    key: Path | None = Field(default=None, description="PEM file with the private key of `NATS_CERT`")
+    inbox_prefix: str = Field(
+        default_factory=lambda fields: inbox_prefix(fields["user"]),
+        min_length=1,
+        description="prefix for replies, if the [login's role](../security.md#logins-of-agents) allows only one",
+    )
 
     @field_validator("url")
     @classmethod

@@ -24,7 +24,7 @@ POLL_S = 1.0
 
 
 class TokenUnknownError(FedbusError):
-    """There is no token with this id."""
+    """No join token has this ID. `fedbus token list` shows all."""
 
     code = "token_unknown"
 

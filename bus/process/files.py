@@ -135,7 +135,10 @@ _GZIP = b"\x1f\x8b"
 
 
 class OutputTakenError(FedbusError):
-    """A command would replace a file that fedbus did not write."""
+    """A file that fedbus did not write is where a command would write.
+
+    It stays unchanged. Choose another path with `-o`, or move the file away.
+    """
 
     code = "output_taken"
 

@@ -18,7 +18,7 @@ from fedbus.bus.errors import FedbusError
 
 
 class PackageMissingError(FedbusError):
-    """An optional package is not installed."""
+    """A table or export needs another package. The hint contains the command that installs it."""
 
     code = "package_missing"
 

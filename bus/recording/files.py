@@ -44,7 +44,7 @@ Select = Callable[[Sequence[Stored]], Awaitable[Sequence[Ref]]]
 
 
 class RecordingNameError(FedbusError):
-    """The file name does not have the ending of a recording."""
+    """A recording's file name must end with `.jsonl`, or with `.jsonl.gz` for a compressed one."""
 
     code = "recording_name"
 

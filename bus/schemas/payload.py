@@ -33,7 +33,10 @@ EVERY_ROLE = ("*",)
 
 
 class UnknownRoleError(FedbusError):
-    """A message class names a role in ``PUBLISHERS`` that was not declared."""
+    """An event class names a publisher role that does not exist.
+
+    Correct the name, or declare a new role with `fedbus.bus.schemas.payload.new_role` before the class.
+    """
 
     code = "role_unknown"
 

@@ -133,13 +133,20 @@ def _log_context(delivery: EventDelivery) -> dict[str, object]:
 
 
 class DeadLetterMalformedError(FedbusError):
-    """A dead letter is not a valid event for this version, or no longer in the stream, so no worker can handle it."""
+    """This dead letter cannot be retried, because it is not a valid event for this version.
+
+    Correct the publisher, or upgrade fedbus.
+    """
 
     code = "letter_malformed"
 
 
 class DeadLetterUnclaimedError(FedbusError):
-    """No worker accepts retries of a dead letter."""
+    """This dead letter cannot be retried, because no worker processes it.
+
+    Start the agent that failed, and retry. Dispatcher, aggregator and gateway read their events again when they
+    restart. A round that the dispatcher refused stays while its run is open.
+    """
 
     code = "letter_unclaimed"
 

@@ -16,21 +16,30 @@ class Limits(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     lease_s: float = Field(
-        default=75.0, gt=0, le=3_600, description="seconds for which a disconnected client keeps its tasks"
+        default=75.0,
+        gt=0,
+        le=3_600,
+        description="seconds for which a disconnected client keeps its tasks. After three seconds, another client may"
+        " get them too",
     )
     heartbeat_s: float = Field(
-        default=5.0, gt=0, le=300, description="heartbeat interval; a client silent for three intervals is disconnected"
+        default=5.0,
+        gt=0,
+        le=300,
+        description="seconds between a client's pings. A client that is silent for three times as long is disconnected",
     )
     max_clients: int = Field(default=1_000, ge=1, le=100_000, description="connected clients")
-    max_upload_bytes: int = Field(default=1 << 30, ge=1, description="size of one update")
+    max_upload_bytes: int = Field(default=1 << 30, ge=1, description="size of an update")
     chunk_bytes: int = Field(
         default=MAX_CHUNK_BYTES,
         ge=1_024,
         le=MAX_CHUNK_BYTES,
-        description="chunk size of uploads; a dropped connection costs at most one chunk",
+        description="size of upload chunks. A lost connection repeats one chunk at most",
     )
-    max_spool_bytes: int = Field(default=8 << 30, ge=1, description="size of all unfinished uploads together")
-    max_errors: int = Field(default=10, ge=1, le=1_000, description="bad messages after which a connection is closed")
+    max_spool_bytes: int = Field(default=8 << 30, ge=1, description="total size of unfinished uploads")
+    max_errors: int = Field(
+        default=10, ge=1, le=1_000, description="invalid messages after which a connection is closed"
+    )
     max_rejections: int = Field(
         default=5, ge=1, le=1_000, description="rejected updates in a row after which a client is banned"
     )
@@ -42,9 +51,15 @@ class Limits(BaseModel):
         "an accepted update halves the count",
     )
     max_token_tasks: int = Field(
-        default=1_000, ge=1, le=1_000_000, description="tasks that all clients of one token may have together"
+        default=1_000,
+        ge=1,
+        le=1_000_000,
+        description="tasks that the clients of one token hold together; fewer after failures",
     )
     ban_s: float = Field(default=BAN_S, ge=0, le=86_400, description="seconds that a banned client is refused")
     messages_per_s: float = Field(
-        default=1_000.0, gt=0, le=1e6, description="messages per second of a client; a faster client is slowed down"
+        default=1_000.0,
+        gt=0,
+        le=1e6,
+        description="messages per second of a client. The gateway reads a faster one more slowly",
     )

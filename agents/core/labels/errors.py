@@ -6,72 +6,108 @@ from fedbus.bus.errors import FedbusError
 
 
 class LabellingError(FedbusError):
-    """Images cannot be labelled. Retrying does not help until the operator changes the data or the settings."""
+    """Base class of errors that stop labelling until you change something."""
 
     code = "labelling_impossible"
 
 
 class LabelsFileError(LabellingError):
-    """A file of labels or class names is missing or malformed, or does not fit the images or classes."""
+    """The file of recorded labels is missing, malformed, or does not contain every image of the run's users.
+
+    Images are identified by the SHA-256 of their pixels, so label the same prepared images that the run uses: `fedbus
+    data labels run DATASET -o FILE`. Convert labels by image ID with `fedbus data labels match LABELS --dataset DATASET
+    -o FILE`. Then set `FEDBUS_LABELS_FILE`.
+    """
 
     code = "labels_file_invalid"
 
 
 class TruthMissingError(LabellingError):
-    """The dataset has no valid ground truth, which ``--labeller truth`` needs."""
+    """The dataset has no labels for the provider `truth`.
+
+    Prepare it from folders named by class, or use another provider.
+    """
 
     code = "truth_missing"
 
 
 class LabelModelError(LabellingError):
-    """The model of the provider ``model`` cannot be loaded, or knows none of the classes."""
+    """The model of `--labeller model:NAME` does not exist, cannot be loaded, or shares no class with the images, or
+    torch or transformers is missing.
+
+    The hint names the solution. See [labels](guides/labels.md#label-with-an-image-classifier).
+    """
 
     code = "label_model_unusable"
 
 
 class ApiKeyMissingError(LabellingError):
-    """The provider ``openai`` has no API key."""
+    """Set `OPENAI_API_KEY` where you start `fedbus up`, `fedbus demo` or `fedbus agent labeller`, and restart it.
+
+    A labeller without a key is `--labeller model:microsoft/resnet-50`.
+    """
 
     code = "openai_key_missing"
 
 
 class ApiKeyUnusableError(LabellingError):
-    """The API key has characters that an HTTP header cannot contain."""
+    """`OPENAI_API_KEY` contains spaces, line breaks or non-ASCII characters. Copy it again, without quotes."""
 
     code = "openai_key_unusable"
 
 
 class ApiAddressError(LabellingError):
-    """``OPENAI_BASE_URL`` is not a valid URL, or its server has no TLS or no valid certificate."""
+    """`OPENAI_BASE_URL` is not a complete URL such as `http://127.0.0.1:11434/v1`, or it uses `https://` and the server
+    has no valid certificate.
+    """
 
     code = "openai_address_invalid"
 
 
 class ApiRefusedError(LabellingError):
-    """The API refuses the requests because of the key, the quota, the model or the parameters."""
+    """The API permanently rejects the request: key, payment, model or parameters are wrong, or an image is too large.
+
+    The hint names the setting to change. The labeller has already tried [other request
+    forms](guides/labels.md#request-parameters).
+    """
 
     code = "openai_refused"
 
 
 class ApiUnavailableError(FedbusError):
-    """The API does not answer at the moment. A later attempt continues where the labelling stopped."""
+    """The API is unreachable, has an error, asks to wait, or exceeds `FEDBUS_LABELLER_REQUEST_TIMEOUT_S`.
+
+    A run's labeller retries until the run ends. `fedbus data labels run` keeps all answers: run it again later.
+    """
 
     code = "openai_unavailable"
 
 
 class UnreadableRepliesError(LabellingError):
-    """No reply is the requested JSON. The model cannot do this task, or not with so many images in a request."""
+    """The first replies of the model were all unreadable, so labelling stopped to avoid costs.
+
+    The message quotes one. If the model uses up its tokens for reasoning, [turn that
+    off](guides/labels.md#request-parameters). Otherwise choose a model that returns JSON, or send fewer images:
+    `--images-per-request` of `fedbus data labels run`, or `images_per_request` under `[labelling]` in a run's settings
+    file.
+    """
 
     code = "openai_unreadable"
 
 
 class NothingLabelledError(LabellingError):
-    """None of the images got a label."""
+    """`fedbus data labels run` got no label.
+
+    The file contains the answers, and `fedbus data labels review` lets you label by hand.
+    """
 
     code = "nothing_labelled"
 
 
 class CostLimitError(LabellingError):
-    """Labelling would cost more than the limit ``max_cost``, or the model's price is unknown."""
+    """Labelling would exceed the limit, or the model's price is unknown.
+
+    Increase `FEDBUS_LABELLER_MAX_COST` or `--max-cost`, or [add the price](guides/labels.md#costs).
+    """
 
     code = "cost_limit"

@@ -71,7 +71,7 @@ class UpdateSizeError(FedbusError):
 
 
 class UnknownEncodingError(FedbusError):
-    """No encoding of updates has this name."""
+    """Use `float32`, `float16`, `int8` or `topk:F` with 0 < F <= 1."""
 
     code = "encoding"
 

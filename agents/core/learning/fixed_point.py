@@ -42,7 +42,11 @@ _ROUNDER_BITS = int(np.float64(_ROUNDER).view(np.int64))
 
 
 class AggregationOverflowError(FedbusError):
-    """The weighted sum of the updates could exceed 64 bits, or a weight is out of range."""
+    """The weighted sum of a round could overflow.
+
+    That is possible only in rounds planned by an older dispatcher. Set `max_update_norm` in the run's config, or use
+    smaller weights.
+    """
 
     code = "aggregation_overflow"
 

@@ -46,7 +46,10 @@ def _never(trained: int) -> bool:
 
 
 class TaskInputError(FedbusError):
-    """A task's examples and labels do not fit together."""
+    """A user's data has another number of examples than the task has labels.
+
+    The client returns the task. Check which program published the labels.
+    """
 
     code = "task_input"
 

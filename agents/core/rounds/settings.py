@@ -25,7 +25,11 @@ from fedbus.bus.errors import FedbusError
 
 
 class SettingsConflictError(FedbusError):
-    """Two settings of a run contradict each other."""
+    """Two settings contradict each other; the message names them.
+
+    Examples: a batch size for misclassified images, augmentation for data other than images, a vision model for data
+    without images.
+    """
 
     code = "settings_conflict"
 

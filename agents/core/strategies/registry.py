@@ -33,19 +33,27 @@ _CLASS_PATH = re.compile(r"([A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*):([A-Za-z_]\w*)", re
 
 
 class UnknownStrategyError(FedbusError):
-    """No strategy has this name."""
+    """No strategy has this name, the module has no such class, or it cannot be imported.
+
+    If Python does not find the module, set `PYTHONPATH` for the command, dispatcher and aggregator. If the run was
+    already started, it fails with this reason. A closed round waits until the aggregator restarts with the class.
+    """
 
     code = "strategy_unknown"
 
 
 class StrategySettingsError(FedbusError):
-    """A strategy cannot be created with the settings of the run: one is unknown or has an invalid value."""
+    """The strategy has no such setting, or rejects its value. The hint lists its settings."""
 
     code = "strategy_settings"
 
 
 class StrategyNotAllowedError(FedbusError):
-    """A run or recording names a user-defined class that ``FEDBUS_STRATEGIES`` does not allow on this machine."""
+    """A run or recording names a class that fedbus may not import, because importing a module runs it.
+
+    If you trust it, add it to `FEDBUS_STRATEGIES` for the command, dispatcher and aggregator, or pass `fedbus replay
+    --strategy module:Class`.
+    """
 
     code = "strategy_not_allowed"
 

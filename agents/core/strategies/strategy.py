@@ -33,13 +33,19 @@ class StrategyBrokenError(FedbusError):
 
 
 class StrategyFailedError(StrategyBrokenError):
-    """A strategy raised an exception."""
+    """The strategy raised an exception, which the aggregator's log contains.
+
+    The run has failed; others continue. Correct the class, restart dispatcher and aggregator, and start another run.
+    """
 
     code = "strategy_failed"
 
 
 class StrategyResultError(StrategyBrokenError):
-    """A strategy wrote a model or server state with a wrong shape or with NaN or infinite values."""
+    """The strategy returned a model or vectors with the wrong shape or with values that are not finite.
+
+    The run has failed. Correct the class or its settings, for example with a smaller `server_learning_rate`.
+    """
 
     code = "strategy_result"
 

@@ -51,7 +51,10 @@ MOST_LISTED = 20
 
 
 class NoUserResultsError(FedbusError):
-    """The accuracy for each user cannot be computed."""
+    """The accuracy for each user cannot be computed; the message has the reason.
+
+    For example, the model estimates a quantity, or no round's model was evaluated yet.
+    """
 
     code = "no_user_results"
 

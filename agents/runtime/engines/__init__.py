@@ -24,19 +24,26 @@ from fedbus.bus.errors import FedbusError
 
 
 class EngineUnknownError(FedbusError):
-    """This version of fedbus does not have the requested engine."""
+    """No engine has this name (`--engine`, or `engine=` in the dashboard's address). The message lists all."""
 
     code = "engine_unknown"
 
 
 class EngineMalformedError(FedbusError):
-    """A module of this package does not define an engine, or cannot be imported."""
+    """A file in `agents/runtime/engines/` cannot be imported or has no complete `ENGINE`.
+
+    Correct it, or move it away.
+    """
 
     code = "engine_malformed"
 
 
 class EngineUnavailableError(FedbusError):
-    """The requested engine, or every engine, cannot run on this machine or cannot open the model's artifacts."""
+    """The requested engine, or every engine, cannot run on this machine or has no files in the artifacts; the message
+    says why.
+
+    Use another engine, or build artifacts for one that runs here.
+    """
 
     code = "engine_unavailable"
 

@@ -30,19 +30,28 @@ REFUSAL_S = 3.0
 
 
 class RunNameTakenError(FedbusError):
-    """A run of this name exists."""
+    """A run with this name exists. Events are kept forever, so choose another `--name`, or omit it."""
 
     code = "run_exists"
 
 
 class RunRefusedError(FedbusError):
-    """The new run has failed, because the labeller cannot label it."""
+    """The labeller rejected the run immediately, for the reason in the message.
+
+    `OPENAI_API_KEY` and `FEDBUS_LABELS_FILE` must be set for the labeller's process. The run has failed; start another
+    one under a new name.
+    """
 
     code = "run_refused"
 
 
 class RoundRefusedError(FedbusError):
-    """A round cannot be started now."""
+    """The round cannot start: its run is finished, has fewer rounds, or the previous round has no model yet.
+
+    Later rounds start by themselves. To continue a finished run, use `fedbus run start --from RUN`. If another program
+    published `round.started`, this reason is on the dead letters. A request that only came too early still counts
+    later.
+    """
 
     code = "round_refused"
 

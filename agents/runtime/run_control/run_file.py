@@ -52,7 +52,11 @@ _TABLES = {"training": "epochs", "labelling": "provider", "sources": "data"}
 
 
 class RunFileError(FedbusError):
-    """A run file cannot be read, or has an unknown setting or an invalid value."""
+    """A settings file (`--config FILE`) is unreadable, has an unknown key, or a value out of range; the message names
+    it.
+
+    `fedbus run show RUN --toml` prints a complete file.
+    """
 
     code = "run_file_invalid"
 

@@ -22,13 +22,16 @@ CONNECT_S = 5.0
 
 
 class RunUnknownError(FedbusError):
-    """The bus has no run of this name."""
+    """No run has this name. `fedbus run list` shows all."""
 
     code = "run_unknown"
 
 
 class RunStartLostError(FedbusError):
-    """The broker has lost the event that started this run."""
+    """The broker's store is damaged, and the event that started this run is unreadable.
+
+    The dispatcher fails the run. Start another one, or restore a [backup](maintenance.md#backup).
+    """
 
     code = "run_start_lost"
 
@@ -99,7 +102,10 @@ RoundChoice = int | Literal["best"] | None
 
 
 class ModelUnknownError(FedbusError):
-    """The run has no model of this round."""
+    """The run has no model for this round.
+
+    The message lists the rounds that have one; 0 is the base model. `--round best` needs an evaluated round.
+    """
 
     code = "model_unknown"
 

@@ -50,7 +50,10 @@ _STYLE: dict[Any, Any] = {
 
 
 class ComparisonError(FedbusError):
-    """The models and the dataset do not match each other, or a file is not a model."""
+    """`fedbus evaluate` cannot compare these models, because one is missing, or they have different classes or sizes.
+
+    Pass each model's own `--artifacts`.
+    """
 
     code = "comparison_impossible"
 

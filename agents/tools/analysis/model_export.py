@@ -65,7 +65,10 @@ DEFAULT_FORMS = (ExportFormat.ONNX, ExportFormat.SAFETENSORS, ExportFormat.RAW)
 
 
 class ExportFolderError(FedbusError):
-    """The folder for an export has other files, or is not a folder."""
+    """`fedbus model export` writes only into an empty folder or one with an earlier export.
+
+    Choose another folder with `-o`.
+    """
 
     code = "export_folder"
 

@@ -25,7 +25,7 @@ TABLES: tuple[TableName, ...] = ("rounds", "users", "clients")
 
 
 class TableUnknownError(FedbusError):
-    """There is no table of this name."""
+    """A run has the tables `rounds`, `users` and `clients`. Recordings and simulations also have `user_results`."""
 
     code = "table_unknown"
 

@@ -197,7 +197,7 @@ RECORD_AGAIN = (
 
 
 class UserUnknownError(FedbusError):
-    """The recording has no update of this user."""
+    """The recording has no update of this user, so there is none to leave out. The message names users who have one."""
 
     code = "user_unknown"
 

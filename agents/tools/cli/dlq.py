@@ -27,7 +27,7 @@ app = typer.Typer(no_args_is_help=True, help="Inspect and retry dead letters: ev
 
 
 class DeadLetterUnknownError(FedbusError):
-    """No dead letter has this sequence."""
+    """No dead letter has this sequence. `fedbus dlq list` shows all."""
 
     code = "letter_unknown"
 

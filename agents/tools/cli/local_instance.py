@@ -39,7 +39,10 @@ CONNECT_S = 2.0
 
 
 class NoFedbusHereError(FedbusError):
-    """No fedbus was started in this folder."""
+    """No fedbus was started in this folder.
+
+    Go to the folder of `fedbus up` or `fedbus broker`, or pass its `--store`.
+    """
 
     code = "no_fedbus_here"
 

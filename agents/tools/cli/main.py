@@ -75,13 +75,19 @@ This saves about a second."""
 
 
 class WrongUsageError(FedbusError):
-    """A command or option does not exist, is missing, or has an invalid value."""
+    """The command or one of its arguments does not exist; `--help` lists what there is.
+
+    Nothing was done. The exit code is 2.
+    """
 
     code = "usage"
 
 
 class FileProblemError(FedbusError):
-    """A file is missing, or cannot be read or written."""
+    """The operating system does not let the command read or write a file.
+
+    Check the path, its permissions and the free disk space.
+    """
 
     code = "file_unusable"
 

@@ -32,7 +32,10 @@ NO_FIRST_ACCOUNT = (
 
 
 class ConfigExistsError(FedbusError):
-    """The folder already contains logins."""
+    """The folder already contains logins for a nats-server.
+
+    `--force` replaces them; every agent then needs its new password.
+    """
 
     code = "config_exists"
 

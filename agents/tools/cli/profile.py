@@ -25,7 +25,7 @@ MIN_BAR = 1 / 200
 
 
 class RoundUnknownError(FedbusError):
-    """The run does not have this round."""
+    """The run has no such round yet. `fedbus watch RUN` shows its rounds."""
 
     code = "round_unknown"
 

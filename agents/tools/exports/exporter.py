@@ -45,7 +45,7 @@ log = logging.getLogger(__name__)
 
 
 class ExportUnknownError(FedbusError):
-    """No export target has this name."""
+    """`fedbus export --to` does not support this target. The hint lists all; [exports](exports.md) explains them."""
 
     code = "export_unknown"
 

@@ -23,7 +23,11 @@ BATCH_SIZE = 512
 
 
 class CollectorError(FedbusError):
-    """The collector did not accept the spans of a round."""
+    """The trace collector does not answer or rejects traces.
+
+    It must accept OTLP over HTTP at the URL in the message, usually port 4318 (4317 is for gRPC). Then export the run
+    again; nothing is lost.
+    """
 
     code = "collector"
 

@@ -22,19 +22,29 @@ log = logging.getLogger(__name__)
 
 
 class TrackerRefusedError(FedbusError):
-    """A tracker rejected a request or reported another error, although it can be reached."""
+    """MLflow or Weights & Biases rejects the export, for example because of a deleted experiment, a wrong key or an
+    invalid `MLFLOW_TRACKING_URI`.
+
+    Correct that, and export again.
+    """
 
     code = "tracker_refused"
 
 
 class TrackerUnavailableError(FedbusError):
-    """A tracker does not answer. The same call may succeed later."""
+    """MLflow or Weights & Biases did not answer for a minute.
+
+    Check address and network, and export again. Without a run's name, `fedbus export` retries by itself.
+    """
 
     code = "tracker_unavailable"
 
 
 class ExportOccupiedError(FedbusError):
-    """The export would overwrite a file or run that no export of this run wrote."""
+    """The export would replace a file, or a run on Weights & Biases, that fedbus did not write.
+
+    Nothing was changed. Move it away, or choose another `--out`.
+    """
 
     code = "export_occupied"
 

@@ -19,7 +19,12 @@ from fedbus.data.wording import some_of
 
 
 class TrainingFunctionError(FedbusError):
-    """The function that trains the users raised an error, or did not return float32 parameters."""
+    """The function that trains users returned something else than the parameters, or asked for examples of a run that
+    was simulated with `own_data`.
+
+    Return a float32 array with as many values as the function gets. The error also names settings that the function
+    would not follow, such as `proximal`: apply the method in the function.
+    """
 
     code = "training_function"
 

@@ -30,7 +30,11 @@ DAY_S = 86_400.0
 
 
 class FleetError(FedbusError):
-    """Simulated devices have an unknown name or setting, or their file cannot be used."""
+    """Simulated devices have an unknown name or setting, or their file cannot be used.
+
+    The hint has a valid one. fedbus does not open pickle files, because they can run programs. Convert them to JSON
+    first.
+    """
 
     code = "devices_invalid"
 

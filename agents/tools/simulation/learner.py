@@ -195,7 +195,7 @@ def failed(user: str, error: FedbusError) -> TrainedUpdate:
 
 
 class TogetherError(FedbusError):
-    """The model's artifacts have no training step that works for many users."""
+    """The model's artifacts cannot train several users in one call. Build them again, or omit `--together`."""
 
     code = "together_unavailable"
 

@@ -52,7 +52,7 @@ PHONES = "phones,dropout=0"
 
 
 class SimulationRefusedError(FedbusError):
-    """A run cannot be simulated with these settings."""
+    """The run cannot be simulated with these settings. The message says which one is in the way."""
 
     code = "simulation_refused"
 

@@ -158,7 +158,10 @@ CHECK_S = 1.0
 
 
 class WorkerFailedError(FedbusError):
-    """A worker process ended, or raised an error that fedbus does not expect."""
+    """A worker process of a simulation ended, or an error occurred in it, which the message contains.
+
+    After exit code -9, its memory was probably exhausted: use fewer workers.
+    """
 
     code = "worker_failed"
 

@@ -60,19 +60,25 @@ _SOCKET_PATH_BYTES = 107
 
 
 class ChromiumMissingError(FedbusError):
-    """No Chromium is installed, or ``FEDBUS_CHROMIUM`` is not a file."""
+    """Install Chromium, set `FEDBUS_CHROMIUM`, or train with `--clients native:2`."""
 
     code = "chromium_missing"
 
 
 class ChromiumUnusableError(ChromiumMissingError):
-    """Chromium is installed, but does not start."""
+    """Chromium does not start, for the reason in the message.
+
+    Often its sandbox is missing: install `chromium-sandbox` on Debian. Or train with `--clients native:2`.
+    """
 
     code = "chromium_unusable"
 
 
 class PageMissingError(FedbusError):
-    """The browser client was not built."""
+    """The dashboard was not built.
+
+    Run `make setup` (Node 22.12 or later, or 20.x from 20.19), or train with `--clients native:2`.
+    """
 
     code = "page_missing"
 

@@ -13,7 +13,7 @@ other down."""
 
 
 class ClientMixError(FedbusError):
-    """The value of ``--clients`` is malformed, or its total is not between 1 and ``MAX_CLIENTS``."""
+    """Use `browser:2`, `native:2`, `browser:1,native:1` or `none`, with up to 256 clients."""
 
     code = "clients_invalid"
 

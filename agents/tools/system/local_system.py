@@ -41,7 +41,7 @@ log = logging.getLogger(__name__)
 
 
 class GatewayNotReadyError(FedbusError):
-    """The gateway did not start in time."""
+    """The gateway did not start in time. The hint names its log."""
 
     code = "gateway_not_ready"
 

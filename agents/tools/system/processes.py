@@ -45,7 +45,11 @@ OWN = (sys.executable, "-P", "-m")
 
 
 class ProcessFailedError(FedbusError):
-    """A process of fedbus ends again soon after every start."""
+    """A process of fedbus ends repeatedly.
+
+    The message contains its last line of output, and its log the rest. If it is an agent, the command ends. `fedbus up`
+    restarts a client every minute; `fedbus demo` ends if no client is left.
+    """
 
     code = "process_failed"
 

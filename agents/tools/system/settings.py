@@ -16,14 +16,16 @@ class SystemSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix="FEDBUS_", env_ignore_empty=True, frozen=True, extra="ignore")
 
-    log_bytes: int = Field(default=16 << 20, ge=1 << 12, description="maximum bytes of a log before it is rotated")
-    broker_port: int = Field(
-        default=4222,
-        ge=0,
-        le=65_535,
-        description="broker port of `fedbus broker` and `fedbus up` without --nats-port; 0 picks a free port",
+    log_bytes: int = Field(
+        default=16 << 20,
+        ge=1 << 12,
+        description="size at which a log file is moved to `.1`, replacing the one there. The embedded broker's limit "
+        "is 10 MB",
     )
-    chromium: Path | None = Field(default=None, description="program of the browser for headless clients")
+    broker_port: int = Field(
+        default=4222, ge=0, le=65_535, description="port of the broker, unless `--nats-port` is given; 0: a free port"
+    )
+    chromium: Path | None = Field(default=None, description="path of the browser for headless clients")
 
 
 class TraceSettings(BaseSettings):
@@ -35,10 +37,12 @@ class TraceSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix="OTEL_", env_ignore_empty=True, frozen=True, extra="ignore")
 
-    exporter_otlp_endpoint: str = Field(default="", description="base URL of a collector, OTLP over HTTP")
-    exporter_otlp_traces_endpoint: str = Field(default="", description="full URL for traces, used as it is")
-    sdk_disabled: str = Field(default="", description="true, in upper or lower case; any other value has no effect")
-    traces_exporter: str = Field(default="", description="none: no traces")
+    exporter_otlp_endpoint: str = Field(
+        default="", description="base URL of a collector for [traces](../monitoring.md#traces)"
+    )
+    exporter_otlp_traces_endpoint: str = Field(default="", description="full URL of the collector; takes precedence")
+    sdk_disabled: str = Field(default="", description="`true` exports no traces automatically")
+    traces_exporter: str = Field(default="", description="`none` exports no traces automatically")
 
     @property
     def wanted(self) -> bool:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ast
 import re
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import get_args
@@ -51,6 +53,10 @@ def test_every_error_code_has_a_section_and_no_section_is_stale() -> None:
     codes = set(_codes())
     assert {"bad_message", "token", "busy", "internal", "port_taken"} <= codes
     assert set(_sections()) == codes | set(get_args(RejectionCode)) | ERRORS.keys() | REJECTIONS.keys()
+
+
+def test_the_page_has_the_docstrings_of_the_error_classes() -> None:
+    subprocess.run([sys.executable, str(ROOT / "docs" / "write_errors.py"), "--check"], check=True, timeout=60)
 
 
 def test_no_code_has_two_sections() -> None:

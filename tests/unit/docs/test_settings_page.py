@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import tomllib
 from pathlib import Path
 
 import pytest
@@ -26,11 +25,6 @@ FOR_TESTS = {"FEDBUS_CRASH_AT", "FEDBUS_CRASH_ONCE"}
 def test_every_setting_is_explained(settings: type[BaseSettings]) -> None:
     names = {variable(settings, field) for field in settings.model_fields}
     assert {name for name in names - FOR_TESTS if not ROWS.get(f"`{name}`")} == set()
-
-
-def test_no_explanation_is_left_of_a_removed_setting() -> None:
-    explanations = tomllib.loads((ROOT / "docs" / "explanations.toml").read_text())["settings"]
-    assert explanations.keys() - set().union(*map(variables, settings_classes())) == set()
 
 
 def test_every_variable_in_the_documentation_is_read_somewhere() -> None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class TaskTypeUnknownError(FedbusError):
-    """A run names a task type that this version of fedbus does not have."""
+    """This version does not support the run's task type. Upgrade fedbus, or use a type from the message."""
 
     code = "task_kind_unknown"
 

@@ -27,7 +27,10 @@ COMPARE_UPDATES = ("min-max", "fang")
 
 
 class AttackError(FedbusError):
-    """The attack of a run is impossible with its users, data or other settings."""
+    """The [attack](guides/attacks.md) of a run does not fit its users, data or other settings.
+
+    The message names the reason.
+    """
 
     code = "attack_invalid"
 
