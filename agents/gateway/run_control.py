@@ -2,6 +2,9 @@
 
 A broker with roles does not let the gateway's own login publish the necessary events. So the gateway logs in as the
 operator.
+
+The requests go through ``fedbus.agents.runtime.run_control``, so the dashboard refuses the same ones as the command
+line.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The spool: files with the bytes of chunked uploads, which survive a restart of the gateway."""
+"""The spool: files with the bytes of chunked uploads, which survive a restart of the gateway.
+
+An upload can be too large for memory, and a temporary object in the broker would send its bytes there twice. The length
+of an upload's file is the offset at which the client resumes.
+"""
 
 from __future__ import annotations
 

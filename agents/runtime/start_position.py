@@ -3,6 +3,9 @@
 An open run is one that has not ended. The newest event ``runs.settled`` is a checkpoint that lists the runs that were
 open then. Of the later events, only ``run.started`` and ``run.finished`` are read to find the position. So an agent
 that starts need not read the whole stream.
+
+The search reads these events, and not only a list of their subjects. Otherwise an invalid ``run.finished`` would hide
+an open run.
 """
 
 from __future__ import annotations

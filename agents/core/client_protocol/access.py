@@ -1,4 +1,7 @@
-"""Access control of the gateway: join tokens, their roles and their limits."""
+"""Access control of the gateway: join tokens, their roles and their limits.
+
+Wrong tokens do not lock out their address, because honest clients can share it, for example behind a proxy.
+"""
 
 from __future__ import annotations
 

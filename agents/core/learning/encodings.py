@@ -22,6 +22,9 @@ model's manifest lists the parameters. All numbers are little-endian. There is n
 Updates are decoded and validated part by part, so that large ones need little memory.
 
 If the run keeps a state for each user, a client uploads it after the update, as ``n`` float32.
+
+Clients send deltas instead of parameters because deltas are small. They lose less in compression, their norm can be
+limited, and they leave more room in the fixed-point sum.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 Sums are exact integers, so the model has the same bits however the updates are split. If an aggregator dies or a
 message is lost, the round only takes longer, because another aggregator then does the missing work. This module does no
 I/O and reads no clock.
+
+Only live messages name a partial sum. It has twice the size of the model, and an event would keep it forever.
 """
 
 from __future__ import annotations

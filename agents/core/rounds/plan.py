@@ -2,6 +2,9 @@
 
 This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide`` returns the next action. A ``Driver``
 carries it out, and the resulting events come back through ``fold``.
+
+``round.started`` only requests a round, so that any program can publish it without knowing the users or the base model.
+The dispatcher decides these in ``round.planned``, which is written once, so two dispatchers cannot plan differently.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Export a run's rounds as traces to an OpenTelemetry collector, by OTLP over HTTP."""
+"""Export a run's rounds as traces to an OpenTelemetry collector, by OTLP over HTTP.
+
+The spans are derived from events in a separate process, so agents never wait for a collector. Their ids follow from the
+run, the round and the event, so a repeated export creates the same spans.
+"""
 
 from __future__ import annotations
 

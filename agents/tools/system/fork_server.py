@@ -6,6 +6,9 @@ modules. This process has one thread and no event loop, because only such a proc
 Start it with ``python -m`` and the name of this module. Each line on its standard input is a ``LaunchRequest`` as
 JSON. The fork server answers each request in turn with a line ``PID`` on its standard output, and writes ``PID CODE``
 when a forked process has ended. It exits when its standard input is closed.
+
+The imported modules must not read environment variables during their import, because a forked process gets its own
+environment only afterwards.
 """
 
 from __future__ import annotations

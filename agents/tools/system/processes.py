@@ -41,7 +41,8 @@ CLIENT_RETRY_S = 60.0
 REASON_LENGTH = 1000
 """Maximum characters of a process's last line in an error. Chromium's message about its sandbox has 580."""
 OWN = (sys.executable, "-P", "-m")
-"""How the commands of fedbus's own programs begin. The name of the module follows."""
+"""How the commands of fedbus's own programs begin. The name of the module follows. ``-P`` keeps the current folder off
+the import path, so that a user's file cannot replace a module."""
 
 
 class ProcessFailedError(FedbusError):

@@ -3,6 +3,9 @@
 ``simplify_graph`` changes a model's forward pass: it folds constants, replaces operators whose gradient cannot be
 exported, and skips positions that the result does not need. ``simplify_shapes`` removes most reshapes from a traced
 training step.
+
+Native runtimes hide most unnecessary operators, but WebAssembly does not, and each runtime would remove other ones. The
+rules depend on operators and shapes, not on the model, so an unknown operator only costs speed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Estimation of a quantity, such as a price, from vectors. A label is the nearest level of the quantity."""
+"""Estimation of a quantity, such as a price, from vectors. A label is the nearest level of the quantity.
+
+The levels are the classes of the dataset, so that events, engines and the gateway's checks are those of classifiers.
+The price is that labels are rounded to a level.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,9 @@ updates can be replayed with another attack or another defence.
 
 An update is the difference of trained and base parameters, so it points against the gradient. Where a paper adds a
 deviation to gradients, this module subtracts it.
+
+The aggregator forges the updates, because attacks such as min-max need the honest ones, which no client has. So clients
+contain no code for attacks, and the gateway's checks never see a forged update.
 """
 
 from __future__ import annotations

@@ -13,6 +13,7 @@ export const ENGINE: EngineMaker = {
     if (!('gpu' in (globalThis.navigator ?? {}))) return 'this browser has no WebGPU, or only on pages with TLS';
     return (await navigator.gpu.requestAdapter()) === null ? 'WebGPU finds no GPU' : null;
   },
+  /** An emulated GPU is about a hundred times slower than WebAssembly. */
   async whyNotByDefault() {
     const adapter = await navigator.gpu.requestAdapter();
     return adapter?.info.isFallbackAdapter === true ? 'the GPU is emulated in software' : null;
