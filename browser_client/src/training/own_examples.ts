@@ -2,8 +2,8 @@
  * Training on examples that the person at this browser has added. They replace one user's examples in each round. The
  * examples never leave the browser; the update trained on them does.
  *
- * The person is no additional user, because the quorum would then change whenever a tab opens or closes. The update has
- * the weight of the replaced user, so nobody gains weight by claiming more examples.
+ * Adding a user for the person would change the quorum whenever a tab opens or closes. The update has the weight of the
+ * replaced user, so a client gains no weight by claiming more examples.
  */
 import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
 
