@@ -98,7 +98,6 @@ class PlanRound:
             carried=self.carried,
             quorum=self.quorum,
             learning_rate=self.learning_rate,
-            first_user=self.users[0] if self.users else None,
             deadline=now + timedelta(seconds=self.deadline_s),
             deadline_s=self.deadline_s,
             server_state=self.server_state,
@@ -455,4 +454,4 @@ def quorum_of(fraction: float, users: int) -> int:
 def learning_rate_of(config: RunConfig, number: int) -> float:
     """Return the learning rate of round ``number`` (1, 2, …), with its decay, but at least ``MIN_LEARNING_RATE``."""
     decayed = config.training.learning_rate * config.training.learning_rate_decay ** (number - 1)
-    return max(float(decayed), config.training.min_learning_rate, MIN_LEARNING_RATE)
+    return max(float(decayed), MIN_LEARNING_RATE)

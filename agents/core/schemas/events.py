@@ -186,7 +186,6 @@ class RoundPlanned(RoundPayload):
         le=MAX_SIMULATED_USERS,
     )
     quorum: int = Field(ge=1, le=MAX_SIMULATED_USERS, description="accepted updates that close the round")
-    first_user: Name | None = optional(None, "the first of the selected users")
     learning_rate: float = Field(gt=0, description="learning rate of the clients in this round")
     deadline: AwareDatetime = Field(
         description="time at which the round closes if it has a quorum; else it is extended or fails"

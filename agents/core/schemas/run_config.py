@@ -257,7 +257,6 @@ class TrainingSpec(LocalMethods):
     learning_rate_decay: float = setting(
         LEARNING_RATE_DECAY, "Multiply the learning rate by this after every round.", gt=0, le=1, always_stored=True
     )
-    min_learning_rate: float = setting(0.0, "End the decay at this learning rate.", ge=0, le=100)
     augmentation: AugmentationSpec = setting(
         ...,
         "Ranges of the random changes to augmented copies.",

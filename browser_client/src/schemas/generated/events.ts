@@ -88,7 +88,6 @@ export const RoundPlanned = record({
   users: integer(1),
   carried: withDefault(integer(0), 0),
   quorum: integer(1),
-  first_user: optional(text()),
   learning_rate: real,
 });
 export type RoundPlanned = Checked<typeof RoundPlanned>;

@@ -35,7 +35,6 @@ export const SETTING_HELP = {
   'training.batch_size': 'Examples in a training step. Training on misclassified images has no batch size: each step takes one image and its augmented copies.',
   'training.learning_rate': 'Learning rate of the clients in round 1.',
   'training.learning_rate_decay': 'Multiply the learning rate by this after every round.',
-  'training.min_learning_rate': 'End the decay at this learning rate.',
   'training.encoding': 'Encoding of uploaded updates: float32, float16, int8 or topk:FRACTION.',
   'training.time_limit_s': 'Seconds after which a client ends its training with the current step, and uploads what it has trained.',
   'training.stragglers.fraction': 'Fraction of each round\'s users who are slow, and train only some of the epochs.',
