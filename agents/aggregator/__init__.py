@@ -1,4 +1,4 @@
-"""The aggregator: adds a round's updates, closes it at its quorum or deadline, and publishes the new model.
+"""The aggregator: adds a round's updates, closes it at its quorum, and publishes the new model.
 
 Several aggregators split large rounds.
 """

@@ -3,4 +3,5 @@
 from fedbus.agents.gateway.service import serve
 from fedbus.agents.runtime.process import main
 
-main("gateway", serve)
+if __name__ == "__main__":
+    main("gateway", serve)
