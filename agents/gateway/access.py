@@ -1,15 +1,13 @@
-"""Check the credentials of clients and HTTP requests: join tokens, and the signatures of leases."""
+"""Check the join tokens of clients and HTTP requests."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
-import hmac
 import logging
 import math
 import time
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 
 from starlette.datastructures import Headers, MutableHeaders
@@ -17,18 +15,13 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, AccessTable, Failures, Grant, TokenBucket
-from fedbus.agents.core.client_protocol.leases import LeaseRecord
-from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import abort_connection
 from fedbus.agents.runtime.machine import is_loopback
-from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import MalformedSubjectError
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.tokens import Role, id_of, operators_token
 
 log = logging.getLogger(__name__)
@@ -41,10 +34,6 @@ LOOKUP_S = 2.0
 """Timeout in seconds of such a look-up, because the client waits for its answer."""
 _CHALLENGE = {"WWW-Authenticate": 'Bearer realm="fedbus"'}
 _STATUS = {"role": 403, "too_many_failures": 429, "too_many_feeds": 429}
-SIGNATURE_CHARACTERS = 20
-"""Hexadecimal digits, which make 80 bits: too many to guess, and short enough for the name of a lease."""
-LEASE_LOOKUP_S = 3.0
-"""Seconds to find the tasks in the stream: less than the timeout of a handshake, so that the client gets an answer."""
 
 
 class Access:
@@ -190,56 +179,3 @@ def refusal(error: AccessRefusedError) -> Response:
     status = _STATUS.get(error.code, 401)
     headers = {401: _CHALLENGE, 429: {"Retry-After": "60"}}.get(status)
     return PlainTextResponse(f"{error.message} [{error.code}]\n", status, headers)
-
-
-class LeaseSigner:
-    """Signs and verifies leases with a secret that follows from the gateways' broker login.
-
-    Gateways keep leases only in memory, but a client may bring one from another gateway, or from before a restart. A
-    lease's name contains the run, round and user of its task, the number of the task's delivery by the broker, and the
-    signature. The task itself is in the stream.
-    """
-
-    def __init__(self, bus: Bus) -> None:
-        self._bus = bus
-        self._secret = _secret_of(bus.connection.settings)
-
-    def sign(self, client: str, token: str, lease: str) -> str:
-        """Return the signature of a client's lease; ``lease`` is its name without signature."""
-        text = f"{client}/{token}/{lease}".encode()
-        return hmac.new(self._secret, text, hashlib.sha256).hexdigest()[:SIGNATURE_CHARACTERS]
-
-    async def verify(self, client: str, token: str, leases: Iterable[str]) -> list[LeaseRecord]:
-        """Return the leases with a valid signature and an existing task.
-
-        Raises:
-            AccessRefusedError: the broker does not answer. The client should reconnect later with the same leases.
-        """
-        try:
-            async with asyncio.timeout(LEASE_LOOKUP_S):
-                records = await asyncio.gather(*[self._verify(client, token, lease) for lease in leases])
-        except TimeoutError:
-            raise AccessRefusedError("away", "the broker does not answer, so leases cannot be resumed now") from None
-        return [record for record in records if record is not None]
-
-    async def _verify(self, client: str, token: str, lease: str) -> LeaseRecord | None:
-        name, _, signature = lease.rpartition(".")
-        if not hmac.compare_digest(self.sign(client, token, name), signature):
-            return None
-        run, number, user, attempt = name.split(".")
-        try:
-            stored = await self._bus.find(filter_of(TaskAssigned, run=run, round=number, user=user))
-        except MalformedSubjectError:
-            return None
-        if stored is None or not isinstance(task := stored.event.data, TaskAssigned):
-            return None
-        return LeaseRecord(
-            task=task, client=client, token=token, sequence=stored.sequence, attempt=int(attempt), seal=signature
-        )
-
-
-def _secret_of(settings: BusSettings) -> bytes:
-    """Derive the secret from the broker login. At a broker without logins, anyone can sign leases."""
-    credentials = settings.creds.read_bytes() if settings.creds is not None else b""
-    login = settings.password or settings.token
-    return hashlib.sha256(b"leases" + (login.get_secret_value().encode() if login else b"") + credentials).digest()

@@ -25,8 +25,9 @@ from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned
-from fedbus.agents.gateway.access import Access, LeaseSigner
+from fedbus.agents.gateway.access import Access
 from fedbus.agents.gateway.commit_pipeline import CommitPipeline
+from fedbus.agents.gateway.lease_tokens import LeaseSigner
 from fedbus.agents.gateway.object_cache import ObjectCache
 from fedbus.agents.gateway.run_documents import RunDocuments
 from fedbus.agents.gateway.settings import GatewaySettings

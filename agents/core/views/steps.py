@@ -1,4 +1,4 @@
-"""The steps of a round and of its tasks with their times: as a list, as a profile, and as the spans of a trace.
+"""Compute when each step of a round and of its tasks began and ended, and summarise these times as a profile.
 
 Times are seconds since the start of the round, by the broker's clock. A client reports only how long it fetched data,
 predicted and trained. These steps are assumed to end one after the other, the last one when the upload began.
@@ -9,9 +9,9 @@ In asynchronous runs, a task can begin before the round whose model has its upda
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime
 from statistics import median
 from typing import Literal, NamedTuple, get_args
 
@@ -20,20 +20,12 @@ from fedbus.agents.core.schemas.events import (
     DISPATCHER,
     EVALUATOR,
     LABELLER,
-    ModelEvaluated,
-    ModelPublished,
-    RoundClosed,
     RoundPayload,
-    RoundPlanned,
-    RoundStarted,
-    TaskAssigned,
-    UpdateSubmitted,
 )
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
-from fedbus.bus.schemas.envelope import Stored, span_id, trace_id
-from fedbus.bus.schemas.payload import GATEWAY, Payload
-from fedbus.bus.schemas.subjects import filter_of
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import GATEWAY
 
 StepName = Literal[
     "planned",
@@ -58,15 +50,6 @@ counts until the round is closed.
 """
 AGENTS = (LABELLER, DISPATCHER, GATEWAY, AGGREGATOR, EVALUATOR)
 """The agents whose CPU time is reported, in this order."""
-EVENTS: Mapping[StepName, type[Payload]] = {
-    "planned": RoundPlanned,
-    "assigned": TaskAssigned,
-    "counted": UpdateSubmitted,
-    "closed": RoundClosed,
-    "published": ModelPublished,
-    "evaluated": ModelEvaluated,
-}
-"""The event that ends a step, for steps that end with an event. Its ``traceparent`` has the id of the step's span."""
 
 
 class TimedStep(NamedTuple):
@@ -77,7 +60,7 @@ class TimedStep(NamedTuple):
     ended_s: float
 
 
-def _round_steps(view: RoundView) -> Iterator[TimedStep]:
+def round_steps(view: RoundView) -> Iterator[TimedStep]:
     """Yield the finished steps of the round itself, without those of its tasks."""
     times = (view.planned_at, view.ended_at, view.published_at, view.evaluated_at)
     planned, closed, published, evaluated = (seconds_between(view.started_at, at) for at in times)
@@ -182,7 +165,7 @@ def profile_of(events: Sequence[Stored], view: RunView, number: int) -> Profile:
     """Return the profile of a round from the run's events and its view."""
     round_ = view.rounds[number]
     counted = [task for task in round_.tasks.values() if task.counts]
-    steps = [*_round_steps(round_), *(step for task in counted for step in task_steps(round_, task))]
+    steps = [*round_steps(round_), *(step for task in counted for step in task_steps(round_, task))]
     by_name = defaultdict[StepName, list[TimedStep]](list)
     for step in steps:
         by_name[step.name].append(step)
@@ -230,66 +213,3 @@ def _cpu_s(events: Iterable[Stored], round_: RoundView) -> dict[str, float]:
         if is_of_round and event.cpums is not None:
             spent_ms[event.source.removeprefix("fedbus/").partition("/")[0]] += event.cpums
     return {agent: spent_ms[agent] / 1000 for agent in AGENTS if agent in spent_ms}
-
-
-@dataclass(frozen=True)
-class Span:
-    """One span of an OpenTelemetry trace: a round, a task, or a step of either.
-
-    Attributes:
-        trace: the trace id, 32 hexadecimal digits, which all spans of a round share.
-        id: the span id, 16 hexadecimal digits. It is derived from the events, so every export gives the same one.
-        parent: the id of the parent span, or None for the round.
-        failed: why the work failed, or an empty text.
-    """
-
-    name: str
-    trace: str
-    id: str
-    parent: str | None
-    began: datetime
-    ended: datetime
-    attributes: Mapping[str, str | int]
-    failed: str = ""
-
-
-def spans_of(view: RoundView) -> Iterator[Span]:
-    """Yield the spans of a round that has ended, its root span first, or none if the round's start is not known."""
-    began, failed = view.started_at, view.rules.failed
-    if began is None:
-        return
-    run, number = view.rules.run, view.number
-    trace = trace_id(RoundStarted(run=run, round=number).trace)
-    common: dict[str, str | int] = {"fedbus.run": run, "fedbus.round": number}
-
-    def subject(event: type[Payload], **user: str) -> str:
-        return filter_of(event, run=run, round=str(number), **user)
-
-    def span(
-        name: str, id: str, parent: str | None, began_s: float, ended_s: float, why: str = "", **more: str
-    ) -> Span:
-        first, last = (began + timedelta(seconds=at) for at in (began_s, ended_s))
-        return Span(name, trace, id, parent, first, last, common | {f"fedbus.{key}": more[key] for key in more}, why)
-
-    own = list(_round_steps(view))
-    tasks = [(task, steps) for task in view.tasks.values() if (steps := list(task_steps(view, task)))]
-    round_s = seconds_between(began, view.ended_at) or 0.0
-    root = span_id(subject(RoundStarted))
-    ends = [round_s, *(step.ended_s for step in own), *(steps[-1].ended_s for _, steps in tasks)]
-    yield span("round", root, None, 0.0, max(ends), failed.reason if failed else "")
-    for step in own:
-        yield span(step.name, span_id(subject(EVENTS[step.name])), root, step.began_s, step.ended_s)
-    for task, steps in tasks:
-        assigned = subject(TaskAssigned, user=task.user)
-        task_span, more = span_id(f"{assigned} as a whole"), _attributes(task)
-        # A task without an update was open until the round ended.
-        ended_s = steps[-1].ended_s if task.submitted_at else max(round_s, steps[-1].ended_s)
-        yield span("task", task_span, root, steps[0].began_s, ended_s, "" if task.counts else task.reason, **more)
-        for step in steps:
-            ending = EVENTS.get(step.name)
-            name = subject(ending, user=task.user) if ending else f"{assigned} {step.name}"
-            yield span(step.name, span_id(name), task_span, step.began_s, step.ended_s, **more)
-
-
-def _attributes(task: TaskView) -> dict[str, str]:
-    return {"user": task.user, "state": task.state} | ({"client": task.client} if task.client else {})

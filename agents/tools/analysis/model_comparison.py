@@ -1,17 +1,12 @@
-"""Compare two models on the same labelled examples for ``fedbus evaluate``, and draw their confusion matrices."""
+"""Compare two models on the same labelled examples, for ``fedbus evaluate``."""
 
 from __future__ import annotations
 
 import asyncio
-import io
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
-import matplotlib
 import numpy as np
-from matplotlib.axes import Axes
-from matplotlib.figure import Figure
 from numpy.typing import NDArray
 from safetensors.numpy import load_file
 
@@ -22,8 +17,8 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import open_engine
+from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
 from fedbus.agents.tools.analysis.report.build import Confusion
-from fedbus.agents.tools.analysis.report.text import most_frequent, shown_name
 from fedbus.artifacts.exported.inference import InferenceModel, inference_model
 from fedbus.artifacts.exported.pretrained import is_pretrained, read_pretrained
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
@@ -33,20 +28,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import NOTHING, check_output
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.dataset import UNLABELLED, load_dataset
-from fedbus.data.plots import drawable, without_glyph_warnings
 from fedbus.data.user_dataset import BROKEN_TENSORS
-
-INK = "#1f2733"
-_STYLE: dict[Any, Any] = {
-    "font.size": 10,
-    "font.family": "sans-serif",
-    "text.color": INK,
-    "axes.labelcolor": INK,
-    "xtick.color": INK,
-    "ytick.color": INK,
-    # Without a fixed salt, the ids in the SVG would differ each time.
-    "svg.hashsalt": "fedbus",
-}
 
 
 class ComparisonError(FedbusError):
@@ -56,6 +38,28 @@ class ComparisonError(FedbusError):
     """
 
     code = "comparison_impossible"
+
+
+class ModelResult(Frozen):
+    """Metrics of one model."""
+
+    name: str
+    score: Score
+    by_class: ClassScores
+
+
+class Comparison(Frozen):
+    """Comparison of two models on the same examples. ``images`` and the last five fields are numbers of examples."""
+
+    classes: tuple[str, ...]
+    images: int
+    a: ModelResult
+    b: ModelResult
+    both_right: int
+    only_a_right: int
+    only_b_right: int
+    both_wrong: int
+    same_prediction: int
 
 
 def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> Comparison:
@@ -71,24 +75,48 @@ def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> Comparis
         FedbusError: a path is missing or malformed, or the models and the data do not match.
     """
     models = [_open(path, artifacts) for path in (a, b)]
-    descriptions = [
-        (model.kind, model.facts) if isinstance(model, InferenceModel) else _describe(load_manifest(model))
-        for model in models
-    ]
-    (task_type_name, facts), classes = descriptions[0], descriptions[0][1].classes
-    task_type = open_task_type(task_type_name, facts)
+    (task_type_a, facts_a), (task_type_b, facts_b) = map(_describe, models)
+    task_type, classes = open_task_type(task_type_a, facts_a), facts_a.classes
     examples, labels = _labelled(data, classes, task_type)
-    if descriptions[1][1].classes != classes or descriptions[1][0] != task_type_name:
+    if facts_b.classes != classes or task_type_b != task_type_a:
         raise ComparisonError(
             "the two models have different classes or task types", hint="build them with the same labels"
         )
-    for _, model_facts in descriptions:
-        _check_size(model_facts, examples)
+    for facts in (facts_a, facts_b):
+        _check_size(facts, examples)
     outputs = [
         model.logits(examples) if isinstance(model, InferenceModel) else _outputs(path, model, examples, labels)
         for path, model in zip((a, b), models, strict=True)
     ]
     return compare((str(a), str(b)), task_type, (outputs[0], outputs[1]), labels, classes)
+
+
+def compare(
+    names: tuple[str, str],
+    task_type: TaskType,
+    outputs: tuple[NDArray[np.float32], NDArray[np.float32]],
+    labels: NDArray[np.int64],
+    classes: Sequence[str],
+) -> Comparison:
+    """Compare two models by their outputs [n, ...] for n >= 1 examples with class indices `labels` [n]."""
+    first, second = (task_type.predictions(output) for output in outputs)
+    a, b = first == labels, second == labels
+    scores = [task_type.scores(output, labels) for output in outputs]
+    results = [
+        ModelResult(name=name, score=score.score, by_class=score.by_class)
+        for name, score in zip(names, scores, strict=True)
+    ]
+    return Comparison(
+        classes=result_classes(tuple(classes), scores[0]),
+        images=len(labels),
+        a=results[0],
+        b=results[1],
+        both_right=int(np.sum(a & b)),
+        only_a_right=int(np.sum(a & ~b)),
+        only_b_right=int(np.sum(~a & b)),
+        both_wrong=int(np.sum(~a & ~b)),
+        same_prediction=int(np.sum(first == second)),
+    )
 
 
 def _open(path: Path, artifacts: Path) -> InferenceModel | Path:
@@ -100,7 +128,31 @@ def _open(path: Path, artifacts: Path) -> InferenceModel | Path:
     return open_exported(path, artifacts) or (path if path.is_dir() else artifacts)
 
 
-def _describe(manifest: ArtifactManifest) -> tuple[str, ModelFacts]:
+def open_exported(path: Path, artifacts: Path) -> InferenceModel | None:
+    """Load an ONNX file or a Hugging Face model folder. Return ``None`` for other paths and for artifact folders.
+
+    Args:
+        path: file or folder from ``fedbus model export``, or folder from ``save_pretrained``.
+        artifacts: artifact folder whose graph computes a Hugging Face model. An ONNX file has its own graph.
+
+    Raises:
+        FedbusError: the model is damaged, or does not match the artifacts.
+    """
+    if path.suffix == ".onnx" and path.is_file():
+        return InferenceModel(path)
+    if not is_pretrained(path) or (path / MANIFEST_NAME).is_file():
+        return None
+    manifest = load_manifest(artifacts)
+    files = {role: artifacts / manifest.files[role].path for role in whole_model(manifest)}
+    base = read_weights(manifest, files, np.fromfile(artifacts / manifest.files[TRAINABLE].path, "<f4"))
+    return InferenceModel(inference_model(manifest, files, read_pretrained(path, manifest, base)))
+
+
+def _describe(model: InferenceModel | Path) -> tuple[str, ModelFacts]:
+    """Return the name of the task type and the facts of an exported model, or of the one in an artifact folder."""
+    if isinstance(model, InferenceModel):
+        return model.kind, model.facts
+    manifest = load_manifest(model)
     return manifest.kind, manifest.model
 
 
@@ -194,141 +246,3 @@ def write_comparison(result: Comparison, out: Path) -> None:
     svg = confusion_matrices(confusion, result.classes, names, labels)
     (out / "comparison.json").write_text(result.model_dump_json(indent=2) + "\n", encoding="utf-8")
     (out / "comparison.svg").write_text(svg, encoding="utf-8")
-
-
-class ModelResult(Frozen):
-    """Metrics of one model."""
-
-    name: str
-    score: Score
-    by_class: ClassScores
-
-
-class Comparison(Frozen):
-    """Comparison of two models on the same examples. ``images`` and the last five fields are numbers of examples."""
-
-    classes: tuple[str, ...]
-    images: int
-    a: ModelResult
-    b: ModelResult
-    both_right: int
-    only_a_right: int
-    only_b_right: int
-    both_wrong: int
-    same_prediction: int
-
-
-def compare(
-    names: tuple[str, str],
-    task_type: TaskType,
-    outputs: tuple[NDArray[np.float32], NDArray[np.float32]],
-    labels: NDArray[np.int64],
-    classes: Sequence[str],
-) -> Comparison:
-    """Compare two models by their outputs [n, ...] for n >= 1 examples with class indices `labels` [n]."""
-    first, second = (task_type.predictions(output) for output in outputs)
-    a, b = first == labels, second == labels
-    scores = [task_type.scores(output, labels) for output in outputs]
-    results = [
-        ModelResult(name=name, score=score.score, by_class=score.by_class)
-        for name, score in zip(names, scores, strict=True)
-    ]
-    return Comparison(
-        classes=result_classes(tuple(classes), scores[0]),
-        images=len(labels),
-        a=results[0],
-        b=results[1],
-        both_right=int(np.sum(a & b)),
-        only_a_right=int(np.sum(a & ~b)),
-        only_b_right=int(np.sum(~a & b)),
-        both_wrong=int(np.sum(~a & ~b)),
-        same_prediction=int(np.sum(first == second)),
-    )
-
-
-def open_exported(path: Path, artifacts: Path) -> InferenceModel | None:
-    """Load an ONNX file or a Hugging Face model folder. Return ``None`` for other paths and for artifact folders.
-
-    Args:
-        path: file or folder from ``fedbus model export``, or folder from ``save_pretrained``.
-        artifacts: artifact folder whose graph computes a Hugging Face model. An ONNX file has its own graph.
-
-    Raises:
-        FedbusError: the model is damaged, or does not match the artifacts.
-    """
-    if path.suffix == ".onnx" and path.is_file():
-        return InferenceModel(path)
-    if not is_pretrained(path) or (path / MANIFEST_NAME).is_file():
-        return None
-    manifest = load_manifest(artifacts)
-    files = {role: artifacts / manifest.files[role].path for role in whole_model(manifest)}
-    base = read_weights(manifest, files, np.fromfile(artifacts / manifest.files[TRAINABLE].path, "<f4"))
-    return InferenceModel(inference_model(manifest, files, read_pretrained(path, manifest, base)))
-
-
-def confusion_matrices(
-    confusion: Confusion,
-    names: Sequence[str],
-    titles: tuple[str, str] = ("base model", "newest model"),
-    axes_labels: tuple[str, str] = ("true class", "predicted class"),
-) -> str:
-    """Return an SVG with the confusion matrices of two models. Each row is a true class and sums to 100 %.
-
-    The most frequent classes have a row and a column. If other classes were predicted, a last column sums them up.
-    """
-    base, final = np.asarray(confusion.base, np.int64), np.asarray(confusion.final, np.int64)
-    shown = most_frequent(base.sum(axis=1).tolist())
-    columns = [_short(names[index]) for index in shown]
-    matrices = [_shares(counts, shown) for counts in (base, final)]
-    if any(matrix[:, -1].any() for matrix in matrices):
-        columns.append("others")
-    with matplotlib.rc_context(_STYLE):
-        side = min(6.6, max(3.8, 1.9 + 0.3 * len(shown)))
-        figure = Figure(figsize=(2 * side, side + 0.6), layout="constrained")
-        both = figure.subplots(1, 2, sharey=True)
-        for axes, matrix, title in zip(both, matrices, titles, strict=True):
-            _draw_matrix(axes, matrix[:, : len(columns)], columns)
-            axes.set_title(_short(title), fontweight="bold", pad=8)
-            axes.set_xlabel(axes_labels[1])
-        both[0].set_ylabel(axes_labels[0])
-        return _svg(figure)
-
-
-def _shares(counts: NDArray[np.int64], shown: Sequence[int]) -> NDArray[np.float64]:
-    """Return a row for each shown class, with the shares of its examples that were predicted as each shown class.
-
-    The last column has the share that was predicted as any other class.
-    """
-    shares = counts[shown] / counts[shown].sum(axis=1, keepdims=True)
-    others = np.delete(shares, shown, axis=1).sum(axis=1, keepdims=True)
-    return np.hstack([shares[:, shown], others])
-
-
-def _draw_matrix(axes: Axes, shares: NDArray[np.float64], columns: Sequence[str]) -> None:
-    axes.imshow(shares, cmap="Blues", vmin=0.0, vmax=1.0)
-    for row, column in np.argwhere(shares > 0.005):
-        color = "white" if shares[row, column] > 0.55 else INK
-        axes.text(column, row, f"{100 * shares[row, column]:.0f}", ha="center", va="center", color=color, fontsize=8)
-    axes.set_xticks(range(len(columns)), columns, rotation=45, ha="right", rotation_mode="anchor", fontsize=9)
-    axes.set_yticks(range(len(shares)), columns[: len(shares)], fontsize=9)
-    axes.tick_params(length=0)
-    for spine in axes.spines.values():
-        spine.set_visible(False)
-
-
-def _short(name: str) -> str:
-    return drawable(shown_name(name), longest=22)
-
-
-def _svg(figure: Figure) -> str:
-    stream = io.StringIO()
-    with without_glyph_warnings():
-        figure.savefig(
-            stream,
-            format="svg",
-            transparent=True,
-            bbox_inches="tight",
-            pad_inches=0.04,
-            metadata={"Date": None, "Creator": None},
-        )
-    return stream.getvalue()

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.steps import Span, spans_of
+from fedbus.agents.core.views.spans import Span, spans_of
 from fedbus.agents.tools.analysis.tables import RoundRow
 from fedbus.agents.tools.exports.trackers import connect_directly
 from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings

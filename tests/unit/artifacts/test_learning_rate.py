@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from onnx import numpy_helper
 
 from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER, build_optimizer
-from fedbus.artifacts.engines.ort_training import with_learning_rate
+from fedbus.artifacts.engines.learning_rate import with_learning_rate
 from fedbus.artifacts.errors import OptimizerModelError
 
 RATES = st.floats(min_value=2**-149, max_value=float(np.finfo(np.float32).max), width=32) | st.floats(1e-38, 1e38)

@@ -10,7 +10,8 @@ import torch
 from numpy.typing import NDArray
 
 from fedbus.artifacts.building.trainable_model import TrainableModel
-from fedbus.artifacts.engines.ort_training import NativeTrainer, with_learning_rate
+from fedbus.artifacts.engines.learning_rate import with_learning_rate
+from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import artifact_paths
 from fedbus.artifacts.options import parse_mode

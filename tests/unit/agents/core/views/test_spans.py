@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.steps import Span, spans_of
+from fedbus.agents.core.views.spans import Span, spans_of
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored, new_event
 from tests.builders import RUN, Stream, assigned, config, labelled, planned, run_started

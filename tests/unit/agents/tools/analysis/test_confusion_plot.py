@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from xml.etree import ElementTree
 
-from fedbus.agents.tools.analysis.model_comparison import confusion_matrices
+from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
 from fedbus.agents.tools.analysis.report.build import Confusion
 from fedbus.agents.tools.analysis.report.text import MAX_CLASSES
 

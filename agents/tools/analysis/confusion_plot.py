@@ -1,0 +1,97 @@
+"""Draw the confusion matrices of two models side by side, as an SVG."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Sequence
+from typing import Any
+
+import matplotlib
+import numpy as np
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+from numpy.typing import NDArray
+
+from fedbus.agents.tools.analysis.report.build import Confusion
+from fedbus.agents.tools.analysis.report.text import most_frequent, shown_name
+from fedbus.data.plots import drawable, without_glyph_warnings
+
+INK = "#1f2733"
+_STYLE: dict[Any, Any] = {
+    "font.size": 10,
+    "font.family": "sans-serif",
+    "text.color": INK,
+    "axes.labelcolor": INK,
+    "xtick.color": INK,
+    "ytick.color": INK,
+    # Without a fixed salt, the ids in the SVG would differ each time.
+    "svg.hashsalt": "fedbus",
+}
+
+
+def confusion_matrices(
+    confusion: Confusion,
+    names: Sequence[str],
+    titles: tuple[str, str] = ("base model", "newest model"),
+    axes_labels: tuple[str, str] = ("true class", "predicted class"),
+) -> str:
+    """Return an SVG with the confusion matrices of two models. Each row is a true class and sums to 100 %.
+
+    The most frequent classes have a row and a column. If other classes were predicted, a last column sums them up.
+    """
+    base, final = np.asarray(confusion.base, np.int64), np.asarray(confusion.final, np.int64)
+    shown = most_frequent(base.sum(axis=1).tolist())
+    columns = [_short(names[index]) for index in shown]
+    matrices = [_shares(counts, shown) for counts in (base, final)]
+    if any(matrix[:, -1].any() for matrix in matrices):
+        columns.append("others")
+    with matplotlib.rc_context(_STYLE):
+        side = min(6.6, max(3.8, 1.9 + 0.3 * len(shown)))
+        figure = Figure(figsize=(2 * side, side + 0.6), layout="constrained")
+        both = figure.subplots(1, 2, sharey=True)
+        for axes, matrix, title in zip(both, matrices, titles, strict=True):
+            _draw_matrix(axes, matrix[:, : len(columns)], columns)
+            axes.set_title(_short(title), fontweight="bold", pad=8)
+            axes.set_xlabel(axes_labels[1])
+        both[0].set_ylabel(axes_labels[0])
+        return _svg(figure)
+
+
+def _shares(counts: NDArray[np.int64], shown: Sequence[int]) -> NDArray[np.float64]:
+    """Return a row for each shown class, with the shares of its examples that were predicted as each shown class.
+
+    The last column has the share that was predicted as any other class.
+    """
+    shares = counts[shown] / counts[shown].sum(axis=1, keepdims=True)
+    others = np.delete(shares, shown, axis=1).sum(axis=1, keepdims=True)
+    return np.hstack([shares[:, shown], others])
+
+
+def _draw_matrix(axes: Axes, shares: NDArray[np.float64], columns: Sequence[str]) -> None:
+    axes.imshow(shares, cmap="Blues", vmin=0.0, vmax=1.0)
+    for row, column in np.argwhere(shares > 0.005):
+        color = "white" if shares[row, column] > 0.55 else INK
+        axes.text(column, row, f"{100 * shares[row, column]:.0f}", ha="center", va="center", color=color, fontsize=8)
+    axes.set_xticks(range(len(columns)), columns, rotation=45, ha="right", rotation_mode="anchor", fontsize=9)
+    axes.set_yticks(range(len(shares)), columns[: len(shares)], fontsize=9)
+    axes.tick_params(length=0)
+    for spine in axes.spines.values():
+        spine.set_visible(False)
+
+
+def _short(name: str) -> str:
+    return drawable(shown_name(name), longest=22)
+
+
+def _svg(figure: Figure) -> str:
+    stream = io.StringIO()
+    with without_glyph_warnings():
+        figure.savefig(
+            stream,
+            format="svg",
+            transparent=True,
+            bbox_inches="tight",
+            pad_inches=0.04,
+            metadata={"Date": None, "Creator": None},
+        )
+    return stream.getvalue()
