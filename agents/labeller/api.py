@@ -56,6 +56,10 @@ _CHECK_EVERY_S = 0.5
 """Seconds between two checks for such a silence."""
 _GREY = 128
 """Value of the pixels in a harmless image, with which a request shows whether the original image caused a refusal."""
+MOST_RESPONSE_BYTES = 8 << 20
+"""Maximum bytes of an uncompressed response, far more than an answer about labels has."""
+MOST_COMPRESSED_BYTES = 128 << 10
+"""Maximum bytes of a compressed response, because decompression can make it a thousand times larger."""
 log = logging.getLogger(__name__)
 
 
@@ -360,12 +364,6 @@ async def label_api(
                 command.on_silence("")
 
 
-MOST_BYTES = 8 << 20
-"""Maximum bytes of an uncompressed response, far more than an answer about labels has."""
-MOST_COMPRESSED_BYTES = 128 << 10
-"""Maximum bytes of a compressed response, because decompression can make it a thousand times larger."""
-
-
 class _ReplyTooLongError(Exception):
     """The response is larger than the limit."""
 
@@ -391,7 +389,7 @@ class _LimitedStream(httpx2.AsyncByteStream):
 async def _limit_size(response: httpx2.Response) -> None:
     assert isinstance(response.stream, httpx2.AsyncByteStream)
     encoded = response.headers.get("content-encoding", "identity") != "identity"
-    response.stream = _LimitedStream(response.stream, MOST_COMPRESSED_BYTES if encoded else MOST_BYTES)
+    response.stream = _LimitedStream(response.stream, MOST_COMPRESSED_BYTES if encoded else MOST_RESPONSE_BYTES)
 
 
 def _size_limited_client(timeout_s: float, base_url: str | None = None) -> httpx2.AsyncClient:

@@ -1,4 +1,4 @@
-"""Classify the errors of OpenAI-compatible servers, and turn them into messages for the operator.
+"""Interpret the errors of OpenAI-compatible servers: what went wrong, and what the operator can do about it.
 
 Servers differ in their texts and in their use of status codes. A message is one line without secrets, with a hint that
 fits the present command.
@@ -55,6 +55,24 @@ _SIZE_AT_LIMIT = re.compile(r"request (?:is )?too large|must be reduced", re.IGN
 _DAILY = re.compile(r"\bper day\b|\bdaily\b|\b[RT]PD\b", re.IGNORECASE)
 _MOST_IMAGES = re.compile(r"at most (\d+) image", re.IGNORECASE)
 _FORMAT_WORDS = ("response_format", "response format", "json_schema", "json_object", "structured output")
+MAX_RETRY_AFTER_S = 600.0
+"""Longest wait that the API can impose, in seconds.
+
+If the API asks for a longer wait, the labelling of a run sends the request again after this time, because the operator
+may have added credit. ``fedbus data labels run`` fails instead, so that its user need not wait for hours."""
+THINK_LESS = (
+    """turn the model's thinking off: FEDBUS_LABELLER_REQUEST='{"reasoning_effort": "none"}', or for vLLM and """
+    """llama.cpp '{"chat_template_kwargs": {"enable_thinking": false}}'"""
+)
+"""Advice for a model whose reasoning uses up the tokens or the time of a request."""
+_SHORTEST_SECRET = 8
+"""Minimum length of a key that is masked in messages, in characters. A shorter key is a placeholder for a local server
+that accepts any key, and can occur in ordinary text."""
+_LONGEST_TEXT = 300
+"""Maximum length of a server's text in a message, in characters. The message and its hint must fit into the reason of a
+failed run, which has at most 500 characters."""
+_HOUR_S = 3_600
+_ORGANISATION = re.compile(r"\borg-\w+")
 
 
 def kind_of(error: openai.APIStatusError) -> Kind:
@@ -159,26 +177,6 @@ def wanted_wait_s(error: BaseException | None) -> float | None:
     with contextlib.suppress(ValueError):
         return max(0.0, parsedate_to_datetime(after).timestamp() - time.time())
     return None
-
-
-MAX_RETRY_AFTER_S = 600.0
-"""Longest wait that the API can impose, in seconds.
-
-If the API asks for a longer wait, the labelling of a run sends the request again after this time, because the operator
-may have added credit. ``fedbus data labels run`` fails instead, so that its user need not wait for hours."""
-THINK_LESS = (
-    """turn the model's thinking off: FEDBUS_LABELLER_REQUEST='{"reasoning_effort": "none"}', or for vLLM and """
-    """llama.cpp '{"chat_template_kwargs": {"enable_thinking": false}}'"""
-)
-"""Advice for a model whose reasoning uses up the tokens or the time of a request."""
-_SHORTEST_SECRET = 8
-"""Minimum length of a key that is masked in messages, in characters. A shorter key is a placeholder for a local server
-that accepts any key, and can occur in ordinary text."""
-_LONGEST_TEXT = 300
-"""Maximum length of a server's text in a message, in characters. The message and its hint must fit into the reason of a
-failed run, which has at most 500 characters."""
-_HOUR_S = 3_600
-_ORGANISATION = re.compile(r"\borg-\w+")
 
 
 class Messages:

@@ -27,6 +27,12 @@ CREATE TABLE IF NOT EXISTS answers (
 _FIND = """
 SELECT text, failure, prompt_tokens, completion_tokens FROM answers WHERE (image, model, prompt) = (?, ?, ?)
 """
+EARLIER_FILE = "labels.sqlite"
+"""Name of the old cache in the folder that ``fedbus up --store`` names."""
+_COLUMNS = "image, model, prompt, text, failure, prompt_tokens, completion_tokens"
+_COPY = f"INSERT OR IGNORE INTO answers ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?)"
+_COPIED = "CREATE TABLE IF NOT EXISTS copied (file TEXT PRIMARY KEY) WITHOUT ROWID"
+log = logging.getLogger(__name__)
 
 
 class AnswerCache:
@@ -92,14 +98,6 @@ def adopt_store(store: Path, path: Path) -> None:
 
 def _unusable(path: Path, error: Exception) -> LabellingError:
     return LabellingError(f"the label cache {path} cannot be used: {error}", hint="set FEDBUS_LABELLER_CACHE")
-
-
-EARLIER_FILE = "labels.sqlite"
-"""Name of the old cache in the folder that ``fedbus up --store`` names."""
-_COLUMNS = "image, model, prompt, text, failure, prompt_tokens, completion_tokens"
-_COPY = f"INSERT OR IGNORE INTO answers ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?)"
-_COPIED = "CREATE TABLE IF NOT EXISTS copied (file TEXT PRIMARY KEY) WITHOUT ROWID"
-log = logging.getLogger(__name__)
 
 
 def _adopt_answers(cache: sqlite3.Connection, earlier: Path) -> None:

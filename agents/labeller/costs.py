@@ -1,4 +1,8 @@
-"""Look up the price of a model behind an API, estimate the cost of a labelling, and keep it within a limit."""
+"""Keep the cost of a labelling within a limit.
+
+``ModelTable`` has the prices of the models behind an API. ``estimate`` computes the expected cost from them, and
+``Budget`` sets money aside for each request until its real cost is known.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +32,17 @@ from fedbus.data.file_access import read_text
 
 _DATED = re.compile(r"-\d{4}-\d{2}-\d{2}$")
 _MILLION = 1_000_000
+_DEFAULT_IMAGE = {"image_base": 85.0, "image_tile": 170.0}
+"""Tokens of an image for an entry without them. The numbers are those of GPT-4o. It needs more tokens for a small image
+than GPT-6, so the estimated cost is probably not too low."""
+CHARACTERS_PER_TOKEN = 3.0
+"""Low on purpose, so that a text is not estimated too short. English text has about four."""
+_MESSAGE_TOKENS = 12
+"""Tokens around each text and image of a request, rounded up."""
+_MOST_PATCHES = 2_500
+"""Maximum number of patches in an image at high detail, as for GPT-6. A photo of 12 megapixels is shrunk to 57 x 43
+patches. These are 2,942 tokens at 1.2 per patch."""
+Detail = Literal["low", "high"]
 T = TypeVar("T")
 
 
@@ -58,9 +73,6 @@ class ModelFacts(BaseModel):
         return int((dollars * _MILLION - prompt_tokens * self.input) / self.output)
 
 
-_DEFAULT_IMAGE = {"image_base": 85.0, "image_tile": 170.0}
-"""Tokens of an image for an entry without them. The numbers are those of GPT-4o. It needs more tokens for a small image
-than GPT-6, so the estimated cost is probably not too low."""
 UNKNOWN_MODEL = ModelFacts.model_validate(_DEFAULT_IMAGE)
 
 
@@ -150,16 +162,6 @@ def _unusable(path: Path, what: str) -> LabellingError:
 def _entry(entries: Mapping[str, T], model: str) -> T | None:
     """Return a model's entry, or that of the same name without a date."""
     return entries.get(model, entries.get(_DATED.sub("", model)))
-
-
-Detail = Literal["low", "high"]
-CHARACTERS_PER_TOKEN = 3.0
-"""Low on purpose, so that a text is not estimated too short. English text has about four."""
-_MESSAGE_TOKENS = 12
-"""Tokens around each text and image of a request, rounded up."""
-_MOST_PATCHES = 2_500
-"""Maximum number of patches in an image at high detail, as for GPT-6. A photo of 12 megapixels is shrunk to 57 x 43
-patches. These are 2,942 tokens at 1.2 per patch."""
 
 
 @dataclass(frozen=True)

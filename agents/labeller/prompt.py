@@ -37,6 +37,10 @@ time."""
 _CLASS_KEYS = frozenset({"class", "class_name", "label", "category", "answer", "prediction"})
 _SCHEMA_KEYS = frozenset({"$ref", "type", "enum"})
 _MODES = {1: "L", 2: "LA", 3: "RGB", 4: "RGBA"}
+_MOST_TOKENS = 100_000_000
+"""Larger token counts are errors of the server, because no model accepts a request of that size."""
+_SAMPLE = 160
+"""Characters of an unreadable reply that the error message quotes, enough to recognise the kind of text."""
 
 
 class MalformedReply(Exception):
@@ -232,12 +236,6 @@ def data_url(image: NDArray[np.uint8]) -> str:
 
 def _key(index: int) -> str:
     return f"image_{index + 1}"
-
-
-_MOST_TOKENS = 100_000_000
-"""Larger token counts are errors of the server, because no model accepts a request of that size."""
-_SAMPLE = 160
-"""Characters of an unreadable reply that the error message quotes, enough to recognise the kind of text."""
 
 
 @dataclass(frozen=True)

@@ -36,6 +36,9 @@ LabelUser = Callable[[UserShard], Coroutine[Any, Any, UserLabels]]
 LoadImages = Callable[[Ref], Awaitable[NDArray[np.uint8]]]
 """Function that reads a user's images: uint8 [n, height, width, channels]."""
 
+_BATCH = 4
+"""Images that one core classifies together. Larger batches are not faster, and show less progress."""
+
 
 def check_provider(name: str, settings: LabellerSettings, *, model: str = "") -> None:
     """Check that this machine has the key, the file or the model that a provider needs, before a run starts.
@@ -142,9 +145,6 @@ def read_recorded(path: Path | None) -> RecordedAnswers:
 
 if TYPE_CHECKING:
     from fedbus.agents.labeller.image_classifier import ImageClassifier
-
-_BATCH = 4
-"""Images that one core classifies together. Larger batches are not faster, and show less progress."""
 
 
 class ModelLabeller:

@@ -41,6 +41,10 @@ STOP_GRACE_S = 1.0
 
 It is less than ``GONE_S``, after which the process exits even if something hangs.
 """
+ATTEMPT_S = 2.0
+"""Seconds for one attempt to connect. It is short, because each attempt reads changed settings again."""
+PAUSE_S = 0.5
+"""Seconds between two such attempts. Without a pause, a wrong login would flood the broker, which refuses it."""
 log = logging.getLogger(__name__)
 
 
@@ -166,12 +170,6 @@ async def _send_heartbeats(bus: Bus, role: str) -> None:
         uptime_s = time.monotonic() - started
         await bus.publish_live(Heartbeat(role=role, id=process, time=now, uptime_s=uptime_s, state=state))
         await asyncio.sleep(HEARTBEAT_S)
-
-
-ATTEMPT_S = 2.0
-"""Seconds for one attempt. It is short because each attempt reads the settings again, which may have changed."""
-PAUSE_S = 0.5
-"""Seconds between two attempts. Without a pause, a wrong login would flood the broker, which refuses it at once."""
 
 
 @contextlib.asynccontextmanager

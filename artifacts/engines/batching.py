@@ -29,6 +29,16 @@ from fedbus.artifacts.graphs import needed_nodes
 
 OWN = (FEATURES, TARGETS, PARAMETERS, STATE)
 """Inputs that differ between users. The others, such as the learning rate, are the same for all users of a round."""
+_UNARY = (
+    "Abs", "Cast", "Ceil", "Celu", "Clip", "Cos", "Elu", "Erf", "Exp", "Floor", "Gelu", "HardSigmoid", "HardSwish",
+    "Identity", "IsInf", "IsNaN", "LeakyRelu", "Log", "Neg", "Not", "Reciprocal", "Relu", "Round", "Selu", "Sigmoid",
+    "Sign", "Sin", "Softplus", "Softsign", "Sqrt", "Tanh", "ThresholdedRelu",
+)  # fmt: skip
+_ELEMENTWISE = (
+    "Add", "And", "Div", "Equal", "Greater", "GreaterOrEqual", "Less", "LessOrEqual", "Max", "Min", "Mod", "Mul", "Or",
+    "Pow", "Sub", "Sum", "Where", "Xor",
+)  # fmt: skip
+_REDUCE = ("L1", "L2", "Max", "Mean", "Min", "Prod", "Sum", "SumSquare")
 
 
 @dataclass(frozen=True)
@@ -331,16 +341,6 @@ def _integers(call: Call, values: Sequence[int]) -> str:
     return call.builder.constant(np.array(values, np.int64))
 
 
-_UNARY = (
-    "Abs", "Cast", "Ceil", "Celu", "Clip", "Cos", "Elu", "Erf", "Exp", "Floor", "Gelu", "HardSigmoid", "HardSwish",
-    "Identity", "IsInf", "IsNaN", "LeakyRelu", "Log", "Neg", "Not", "Reciprocal", "Relu", "Round", "Selu", "Sigmoid",
-    "Sign", "Sin", "Softplus", "Softsign", "Sqrt", "Tanh", "ThresholdedRelu",
-)  # fmt: skip
-_ELEMENTWISE = (
-    "Add", "And", "Div", "Equal", "Greater", "GreaterOrEqual", "Less", "LessOrEqual", "Max", "Min", "Mod", "Mul", "Or",
-    "Pow", "Sub", "Sum", "Where", "Xor",
-)  # fmt: skip
-_REDUCE = ("L1", "L2", "Max", "Mean", "Min", "Prod", "Sum", "SumSquare")
 RULES: dict[str, Rule] = {
     **dict.fromkeys(_UNARY, _unchanged),
     **dict.fromkeys(_ELEMENTWISE, _elementwise),

@@ -33,101 +33,6 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.options import BETAS, EPSILON, NORM_EPSILON
 from fedbus.artifacts.weights import read_checkpoint
 
-
-class ConvertedEngine(SessionEngine):
-    """Opens the files of the engine `ort-training` (see `ArtifactManifest`), and has its results except for rounding.
-
-    Raises ModelExportError when the checkpoint cannot be read.
-    """
-
-    def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
-        super().__init__(manifest, threads)
-        part = "" if manifest.prefix is None else "suffix_"
-        try:
-            training = onnx.load(files[f"{part}training_model"])
-            gradients = with_standard_gradients(training)
-            self._step = InferenceSession(training.SerializeToString(), self.options)
-            self._predict = InferenceSession(str(files[f"{part}eval_model"]), self.options)
-            self._prefix = InferenceSession(str(files["prefix_model"]), self.options) if part else None
-            self._parameters = read_checkpoint(files[f"{part}checkpoint"])
-            self._gradients = [gradients[tensor.name] for tensor in manifest.trainable]
-        except KeyError as error:
-            raise EngineError(f"the artifacts lack {error}", hint="build them again") from error
-        except (*OPEN_ERRORS, DecodeError, OSError) as error:
-            raise EngineError(f"onnxruntime cannot open the artifacts: {error}") from error
-        self._source = self._predict.get_inputs()[0].name
-        self._shape = manifest.model.input_shape if manifest.prefix is None else manifest.prefix.shape
-        self._trained: Floats | None = None
-        self._rate = 0.0
-        self._moments: list[Floats] = []
-        self._steps = 0
-
-    def begin(self, base: Floats, learning_rate: float | None) -> None:
-        """Start a task: set parameters float32 [trainable_count] and learning rate, and reset the optimizer.
-
-        A learning rate of None is for tasks that only predict.
-        """
-        self._check_parameters(base)
-        self._trained, self._rate, self._steps = base.copy(), rate_of_task(learning_rate), 0
-        self._moments = [np.zeros_like(base) for _ in BETAS] if self.manifest.optimizer.kind == "adamw" else []
-        for tensor in self.manifest.trainable:
-            # Views of the buffer, which each step changes in place.
-            self._parameters[tensor.name] = self._trained[tensor.span].reshape(tensor.shape)
-
-    def predict(self, features: Floats) -> Floats:
-        """Return logits float32 [n, classes] for results of `features`."""
-        # The graph needs labels as input, but computes no loss when only the logits are requested.
-        batches = ((part, np.zeros(len(part), np.int64)) for part in self._parts(features))
-        return np.concatenate([self._run(self._predict, [LOGITS], *batch)[0] for batch in batches])
-
-    def train_step(self, features: Floats, labels: NDArray[np.int64]) -> float:
-        """Take one optimizer step on results of `features` with class indices int64 [n]; return the loss before it."""
-        self._check_labels(labels, len(features))
-        outputs = [self._step.get_outputs()[0].name, *self._gradients]
-        loss, *gradients = self._run(self._step, outputs, np.ascontiguousarray(features), labels)
-        self._update(np.concatenate([gradient.reshape(-1) for gradient in gradients]))
-        return float(loss)
-
-    def parameters(self) -> Floats:
-        """Return a copy of the trainable parameters, float32 [trainable_count]."""
-        return self._task_parameters().copy()
-
-    def _task_parameters(self) -> Floats:
-        if self._trained is None:
-            raise EngineError("no task has begun")
-        return self._trained
-
-    def _run(self, session: Any, outputs: list[str], features: Floats, labels: NDArray[np.int64]) -> list[Any]:
-        check_batch(features, self._shape)
-        self._task_parameters()
-        feeds = {self._source: features, LABELS: labels, **self._parameters}
-        results: list[Any] = session.run(outputs, {value.name: feeds[value.name] for value in session.get_inputs()})
-        return results
-
-    def _update(self, gradient: Floats) -> None:
-        """Update the parameters with the same formulas as the artifacts' optimizer model."""
-        parameters, optimizer = self._task_parameters(), self.manifest.optimizer
-        if optimizer.clip_norm is not None:
-            gradient *= min(1.0, optimizer.clip_norm / (float(np.linalg.norm(gradient)) + NORM_EPSILON))
-        if self._moments:
-            gradient = self._adam_direction(gradient)
-        parameters -= self._rate * gradient
-        if optimizer.weight_decay:
-            parameters *= 1 - self._rate * optimizer.weight_decay
-
-    def _adam_direction(self, gradient: Floats) -> Floats:
-        self._steps += 1
-        for moment, beta, value in zip(self._moments, BETAS, (gradient, gradient * gradient), strict=True):
-            moment *= beta
-            moment += (1 - beta) * value
-        first, second = self._moments
-        corrections = [1 - beta**self._steps for beta in BETAS]
-        # A Python float, unlike a NumPy float64, keeps the arrays in float32.
-        scale = math.sqrt(corrections[1]) / corrections[0]
-        direction: Floats = (scale * first / (np.sqrt(second) + EPSILON)).astype(np.float32, copy=False)
-        return direction
-
-
 _TRAINING_DOMAIN, _DOMAIN = "com.microsoft", "fedbus.gradients"
 # The first ONNX IR version with functions.
 _FUNCTIONS_IR_VERSION = 8
@@ -244,6 +149,100 @@ _FUNCTIONS = (
         dbias = ReduceSum <keepdims = 0> (dy, places)
     }""",
 )
+
+
+class ConvertedEngine(SessionEngine):
+    """Opens the files of the engine `ort-training` (see `ArtifactManifest`), and has its results except for rounding.
+
+    Raises ModelExportError when the checkpoint cannot be read.
+    """
+
+    def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
+        super().__init__(manifest, threads)
+        part = "" if manifest.prefix is None else "suffix_"
+        try:
+            training = onnx.load(files[f"{part}training_model"])
+            gradients = with_standard_gradients(training)
+            self._step = InferenceSession(training.SerializeToString(), self.options)
+            self._predict = InferenceSession(str(files[f"{part}eval_model"]), self.options)
+            self._prefix = InferenceSession(str(files["prefix_model"]), self.options) if part else None
+            self._parameters = read_checkpoint(files[f"{part}checkpoint"])
+            self._gradients = [gradients[tensor.name] for tensor in manifest.trainable]
+        except KeyError as error:
+            raise EngineError(f"the artifacts lack {error}", hint="build them again") from error
+        except (*OPEN_ERRORS, DecodeError, OSError) as error:
+            raise EngineError(f"onnxruntime cannot open the artifacts: {error}") from error
+        self._source = self._predict.get_inputs()[0].name
+        self._shape = manifest.model.input_shape if manifest.prefix is None else manifest.prefix.shape
+        self._trained: Floats | None = None
+        self._rate = 0.0
+        self._moments: list[Floats] = []
+        self._steps = 0
+
+    def begin(self, base: Floats, learning_rate: float | None) -> None:
+        """Start a task: set parameters float32 [trainable_count] and learning rate, and reset the optimizer.
+
+        A learning rate of None is for tasks that only predict.
+        """
+        self._check_parameters(base)
+        self._trained, self._rate, self._steps = base.copy(), rate_of_task(learning_rate), 0
+        self._moments = [np.zeros_like(base) for _ in BETAS] if self.manifest.optimizer.kind == "adamw" else []
+        for tensor in self.manifest.trainable:
+            # Views of the buffer, which each step changes in place.
+            self._parameters[tensor.name] = self._trained[tensor.span].reshape(tensor.shape)
+
+    def predict(self, features: Floats) -> Floats:
+        """Return logits float32 [n, classes] for results of `features`."""
+        # The graph needs labels as input, but computes no loss when only the logits are requested.
+        batches = ((part, np.zeros(len(part), np.int64)) for part in self._parts(features))
+        return np.concatenate([self._run(self._predict, [LOGITS], *batch)[0] for batch in batches])
+
+    def train_step(self, features: Floats, labels: NDArray[np.int64]) -> float:
+        """Take one optimizer step on results of `features` with class indices int64 [n]; return the loss before it."""
+        self._check_labels(labels, len(features))
+        outputs = [self._step.get_outputs()[0].name, *self._gradients]
+        loss, *gradients = self._run(self._step, outputs, np.ascontiguousarray(features), labels)
+        self._update(np.concatenate([gradient.reshape(-1) for gradient in gradients]))
+        return float(loss)
+
+    def parameters(self) -> Floats:
+        """Return a copy of the trainable parameters, float32 [trainable_count]."""
+        return self._task_parameters().copy()
+
+    def _task_parameters(self) -> Floats:
+        if self._trained is None:
+            raise EngineError("no task has begun")
+        return self._trained
+
+    def _run(self, session: Any, outputs: list[str], features: Floats, labels: NDArray[np.int64]) -> list[Any]:
+        check_batch(features, self._shape)
+        self._task_parameters()
+        feeds = {self._source: features, LABELS: labels, **self._parameters}
+        results: list[Any] = session.run(outputs, {value.name: feeds[value.name] for value in session.get_inputs()})
+        return results
+
+    def _update(self, gradient: Floats) -> None:
+        """Update the parameters with the same formulas as the artifacts' optimizer model."""
+        parameters, optimizer = self._task_parameters(), self.manifest.optimizer
+        if optimizer.clip_norm is not None:
+            gradient *= min(1.0, optimizer.clip_norm / (float(np.linalg.norm(gradient)) + NORM_EPSILON))
+        if self._moments:
+            gradient = self._adam_direction(gradient)
+        parameters -= self._rate * gradient
+        if optimizer.weight_decay:
+            parameters *= 1 - self._rate * optimizer.weight_decay
+
+    def _adam_direction(self, gradient: Floats) -> Floats:
+        self._steps += 1
+        for moment, beta, value in zip(self._moments, BETAS, (gradient, gradient * gradient), strict=True):
+            moment *= beta
+            moment += (1 - beta) * value
+        first, second = self._moments
+        corrections = [1 - beta**self._steps for beta in BETAS]
+        # A Python float, unlike a NumPy float64, keeps the arrays in float32.
+        scale = math.sqrt(corrections[1]) / corrections[0]
+        direction: Floats = (scale * first / (np.sqrt(second) + EPSILON)).astype(np.float32, copy=False)
+        return direction
 
 
 def with_standard_gradients(model: Any) -> dict[str, str]:

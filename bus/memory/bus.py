@@ -17,6 +17,8 @@ from fedbus.bus.schemas.payload import Payload
 
 _ENVELOPE_BYTES = 4 * 1024
 """More bytes than the envelope and the headers of any event take."""
+_TURN = 1_000
+"""Events after which a reader lets the other tasks of its event loop run. Reading them takes about 20 ms."""
 
 
 @dataclass(frozen=True)
@@ -110,10 +112,6 @@ def _check_size(data: Payload) -> None:
     """Raise MalformedEventError if the event stream would refuse an event because of its size."""
     if len(data.model_dump_json().encode()) > MAX_EVENT_BYTES - _ENVELOPE_BYTES:
         message_body(new_event(data, source="fedbus/simulate"))
-
-
-_TURN = 1_000
-"""Events after which a reader lets the other tasks of its event loop run. Reading them takes about 20 ms."""
 
 
 def pattern_of(filters: Sequence[str]) -> re.Pattern[str]:

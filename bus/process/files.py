@@ -1,4 +1,4 @@
-"""Write files so that neither a crash nor a mistyped path destroys or leaves anything.
+"""Write files safely, even if the process crashes or a path is mistyped.
 
 A file is replaced atomically, and only if fedbus wrote it. Temporary files and folders of killed processes are deleted
 by the next process.
@@ -27,6 +27,22 @@ _BEGAN = time.time()
 """About when this process started, in seconds since the epoch."""
 _TEMPORARY = re.compile(r"\..+\.(\d{1,9})\.tmp")
 """The name of a temporary file, which contains the id of the process that writes it."""
+_PREFIX = "fedbus-tmp-"
+HEAD_BYTES = 1 << 16
+"""Bytes at the beginning of a file that are read to recognise it."""
+NOTHING = r"(?!)"
+"""A regular expression that matches no content. With it, ``check_output`` accepts only missing and empty files."""
+_GZIP = b"\x1f\x8b"
+log = logging.getLogger(__name__)
+
+
+class OutputTakenError(FedbusError):
+    """A file that fedbus did not write is where a command would write.
+
+    It stays unchanged. Choose another path with `-o`, or move the file away.
+    """
+
+    code = "output_taken"
 
 
 @contextlib.contextmanager
@@ -127,22 +143,6 @@ def _may_be_writing(pid: int, path: Path) -> bool:
     return True
 
 
-HEAD_BYTES = 1 << 16
-"""Bytes at the beginning of a file that are read to recognise it."""
-NOTHING = r"(?!)"
-"""A regular expression that matches no content. With it, ``check_output`` accepts only missing and empty files."""
-_GZIP = b"\x1f\x8b"
-
-
-class OutputTakenError(FedbusError):
-    """A file that fedbus did not write is where a command would write.
-
-    It stays unchanged. Choose another path with `-o`, or move the file away.
-    """
-
-    code = "output_taken"
-
-
 def check_output(path: Path, ours: str) -> None:
     """Check that a command may write ``path``, because the file is missing, empty or from fedbus.
 
@@ -166,10 +166,6 @@ def check_output(path: Path, ours: str) -> None:
         raise OutputTakenError(
             f"{path} exists, and fedbus did not write it", hint="write to another place with -o, or move the file away"
         )
-
-
-log = logging.getLogger(__name__)
-_PREFIX = "fedbus-tmp-"
 
 
 @contextlib.contextmanager

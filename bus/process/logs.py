@@ -19,6 +19,9 @@ _ESCAPES |= {ord("\n"): "\\n", ord("\r"): "\\r", ord("\t"): "\\t"}
 # Line separators, and characters that change the direction of the text after them.
 _ESCAPES |= {code: f"\\u{code:04x}" for code in (0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A))}
 
+REMIND_S = 10.0
+"""Seconds between repeated lines: often enough to show that the process still waits."""
+
 
 def configure(role: str, json: bool = False, level: int = logging.INFO) -> None:
     """Log to stderr as ``role``, in place of all handlers that were configured before."""
@@ -93,10 +96,6 @@ class JsonFormatter(logging.Formatter):
 
 def _context(record: logging.LogRecord) -> dict[str, object]:
     return {key: value for key in CONTEXT if (value := getattr(record, key, None)) is not None}
-
-
-REMIND_S = 10.0
-"""Seconds between repeated lines: often enough to show that the process still waits."""
 
 
 class ThrottledLog:

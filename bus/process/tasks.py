@@ -15,6 +15,10 @@ from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator
 from typing import Any, NoReturn, TypeVar
 
 T = TypeVar("T")
+GONE_S = 1.5
+"""Maximum seconds from the signal to the end of the process, so that Ctrl-C works soon even if the broker is frozen or
+a model still computes."""
+log = logging.getLogger(__name__)
 
 
 @contextlib.asynccontextmanager
@@ -61,12 +65,6 @@ def raise_first(failures: BaseExceptionGroup[BaseException]) -> NoReturn:
     while isinstance(first, BaseExceptionGroup):
         first = first.exceptions[0]
     raise first from (failures if len(failures.exceptions) > 1 else None)
-
-
-GONE_S = 1.5
-"""Maximum seconds from the signal to the end of the process, so that Ctrl-C works soon even if the broker is frozen or
-a model still computes."""
-log = logging.getLogger(__name__)
 
 
 @contextlib.contextmanager

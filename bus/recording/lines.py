@@ -32,26 +32,6 @@ FORMAT = 2
 OLDEST = 1
 """The oldest format that this version reads."""
 RawEvent = dict[str, Any]
-
-
-def upgrade_event(event: RawEvent, written_in: int) -> RawEvent:
-    """Return an event from a recording in format ``written_in`` as this version would write it.
-
-    Raises:
-        ValueError: the format is too old, or this event cannot be converted.
-        MalformedEventError: the event type is unknown.
-    """
-    if written_in < OLDEST:
-        raise ValueError(f"format {written_in} is older than this version of fedbus can read")
-    type_, data = event.get("type"), event.get("data")
-    if not isinstance(type_, str) or not isinstance(data, dict):
-        return event
-    steps = payload_of(type_.removeprefix(TYPE_PREFIX)).UPGRADES
-    for step in range(written_in, FORMAT):
-        data = steps[step](data) if step in steps else data
-    return event | {"data": data}
-
-
 Include = Literal["view", "summary", "replay", "all"]
 """Which objects a recording contains.
 
@@ -60,6 +40,15 @@ Include = Literal["view", "summary", "replay", "all"]
 - ``summary``: objects that the caller selects, without updates, for a recording that does not grow with their size.
 - ``view``: objects that the caller selects, for a recording that is only displayed. ``record`` does not write such
   recordings. Use ``lines_before_objects`` and ``object_line``."""
+PLAIN_LINE = 1 << 20
+"""Bytes of the largest line without an object. An event is smaller, even with all characters escaped."""
+MAX_LINE = 512 << 20
+"""Bytes of the largest line with an object."""
+MAX_TOTAL = 4 << 30
+"""Bytes of the largest recording, uncompressed."""
+_AROUND = 64
+"""Bytes that may follow the base64 text in an object's line: closing brackets, and spaces from other programs."""
+_OBJECT = re.compile(rb'\s*\{\s*"ref"\s*:\s*(\{[^{}]{1,2000}\})\s*,\s*"base64"\s*:\s*"')
 
 
 class NoHeaderError(ValueError):
@@ -117,15 +106,22 @@ def parse_header(fields: Any) -> Header:
     return Header.model_validate(fields)
 
 
-PLAIN_LINE = 1 << 20
-"""Bytes of the largest line without an object. An event is smaller, even with all characters escaped."""
-MAX_LINE = 512 << 20
-"""Bytes of the largest line with an object."""
-MAX_TOTAL = 4 << 30
-"""Bytes of the largest recording, uncompressed."""
-_AROUND = 64
-"""Bytes that may follow the base64 text in an object's line: closing brackets, and spaces from other programs."""
-_OBJECT = re.compile(rb'\s*\{\s*"ref"\s*:\s*(\{[^{}]{1,2000}\})\s*,\s*"base64"\s*:\s*"')
+def upgrade_event(event: RawEvent, written_in: int) -> RawEvent:
+    """Return an event from a recording in format ``written_in`` as this version would write it.
+
+    Raises:
+        ValueError: the format is too old, or this event cannot be converted.
+        MalformedEventError: the event type is unknown.
+    """
+    if written_in < OLDEST:
+        raise ValueError(f"format {written_in} is older than this version of fedbus can read")
+    type_, data = event.get("type"), event.get("data")
+    if not isinstance(type_, str) or not isinstance(data, dict):
+        return event
+    steps = payload_of(type_.removeprefix(TYPE_PREFIX)).UPGRADES
+    for step in range(written_in, FORMAT):
+        data = steps[step](data) if step in steps else data
+    return event | {"data": data}
 
 
 def numbered_lines(path: Path) -> Iterator[tuple[int, bytes]]:

@@ -21,23 +21,6 @@ from fedbus.bus.schemas.payload import Payload, payload_of
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject
 
-
-@functools.lru_cache
-def trace_id(trace: str) -> str:
-    """Return the trace id, 32 hexadecimal digits, for the name that all events of a trace share."""
-    return hashlib.sha256(trace.encode()).hexdigest()[:32]
-
-
-def span_id(subject: str) -> str:
-    """Return the span id, 16 hexadecimal digits, of the event on this subject."""
-    return hashlib.sha256(subject.encode()).hexdigest()[:16]
-
-
-def traceparent(data: Payload) -> str:
-    """Return the ``traceparent`` of an event."""
-    return f"00-{trace_id(data.trace)}-{span_id(event_subject(data))}-01"
-
-
 CONTENT_TYPE = "application/cloudevents+json"
 TYPE_PREFIX = "fedbus."
 MAX_EVENT_BYTES = 320 * 1024
@@ -152,3 +135,19 @@ def event_of(fields: object) -> Event:
         return Event.model_validate(fields | {"data": payload_class.model_validate(fields["data"])})
     except ValidationError as error:
         raise MalformedEventError(f"{type_}: {describe_error(error)}") from None
+
+
+@functools.lru_cache
+def trace_id(trace: str) -> str:
+    """Return the trace id, 32 hexadecimal digits, for the name that all events of a trace share."""
+    return hashlib.sha256(trace.encode()).hexdigest()[:32]
+
+
+def span_id(subject: str) -> str:
+    """Return the span id, 16 hexadecimal digits, of the event on this subject."""
+    return hashlib.sha256(subject.encode()).hexdigest()[:16]
+
+
+def traceparent(data: Payload) -> str:
+    """Return the ``traceparent`` of an event."""
+    return f"00-{trace_id(data.trace)}-{span_id(event_subject(data))}-01"

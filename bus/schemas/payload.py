@@ -30,17 +30,6 @@ SITE = "site"
 connection (``fedbus.bus.broker.leaf``)."""
 EVERY_ROLE = ("*",)
 """Value of ``PUBLISHERS`` for messages that every role may publish."""
-
-
-class UnknownRoleError(FedbusError):
-    """An event class names a publisher role that does not exist.
-
-    Correct the name, or declare a new role with `fedbus.bus.schemas.payload.new_role` before the class.
-    """
-
-    code = "role_unknown"
-
-
 Upgrades = Mapping[int, Callable[[dict[str, Any]], dict[str, Any]]]
 """For each outdated recording format, a pure function that converts the event's JSON data to the next format.
 
@@ -51,6 +40,15 @@ _NOUN = re.compile(r"(?!(?:ev|dlq|token|deleted)$)[a-z_]+")
 """Any word except those that begin the subjects of events, dead letters, join tokens and deletions."""
 _NAME = get_args(Name)[1]
 """The constraint that identifies a field of type ``Name``."""
+
+
+class UnknownRoleError(FedbusError):
+    """An event class names a publisher role that does not exist.
+
+    Correct the name, or declare a new role with `fedbus.bus.schemas.payload.new_role` before the class.
+    """
+
+    code = "role_unknown"
 
 
 @dataclass(frozen=True)

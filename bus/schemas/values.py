@@ -25,6 +25,7 @@ ShortText = Annotated[str, StringConstraints(max_length=500)]
 MAX_CLASS_NAME = 200
 """Characters of the longest class name. Browser tabs reject a model that has a longer one."""
 ClassName = Annotated[str, StringConstraints(max_length=MAX_CLASS_NAME)]
+_AT_SITE = "site-"
 
 
 class Frozen(BaseModel):
@@ -71,9 +72,6 @@ class RefWithin(Ref):
     def alone(self) -> Ref:
         """The reference that the same bytes have as a separate object."""
         return Ref(name=f"sha256-{self.sha256}", size=self.size, sha256=self.sha256, media_type=self.media_type)
-
-
-_AT_SITE = "site-"
 
 
 def bucket_of(site: str) -> str:

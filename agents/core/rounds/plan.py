@@ -57,6 +57,20 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
+MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
+"""The smallest normal float32: clients compute in float32, where a smaller learning rate could become 0."""
+_PROGRESS_EVENTS = (
+    RoundStarted,
+    RoundPlanned,
+    TaskAssigned,
+    RoundClosed,
+    RoundFailed,
+    ModelPublished,
+    ModelEvaluated,
+    EvaluationFailed,
+)
+"""The events that change a ``RoundProgress``."""
+
 
 @dataclass(frozen=True)
 class ReadDataset:
@@ -121,19 +135,6 @@ Intent = ReadDataset | PlanRound | AssignTasks | Payload
 """An action of the dispatcher. A payload is an event to publish."""
 
 
-_PROGRESS_EVENTS = (
-    RoundStarted,
-    RoundPlanned,
-    TaskAssigned,
-    RoundClosed,
-    RoundFailed,
-    ModelPublished,
-    ModelEvaluated,
-    EvaluationFailed,
-)
-"""The events that change a ``RoundProgress``."""
-
-
 @dataclass
 class RoundProgress:
     """The events of one round so far. ``since`` is the time of the first one."""
@@ -171,10 +172,6 @@ class RoundProgress:
                 self.evaluation_failed = self.evaluation_failed or data
             case _:
                 pass
-
-
-MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
-"""The smallest normal float32: clients compute in float32, where a smaller learning rate could become 0."""
 
 
 @dataclass

@@ -28,6 +28,12 @@ from fedbus.agents.core.strategies.strategy import (
 )
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
 
+NewArray = Callable[[int], NDArray[np.float32]]
+"""Creates a float32 array of this many zeros, in memory or in a memory-mapped file.
+
+The values must be zeros, so that a strategy that does not write every value still gives the same bits on every machine.
+"""
+
 
 class UpdateNormUnknownError(FedbusError):
     """A run clips updates to a multiple of their median norm, and an update was submitted without its norm."""
@@ -89,13 +95,6 @@ def staleness_factor(spec: AsynchronousSpec | None, staleness: int) -> np.float3
     if spec is None or staleness <= 0 or spec.staleness_exponent == 0:
         return None
     return np.float32((1.0 + staleness) ** -spec.staleness_exponent)
-
-
-NewArray = Callable[[int], NDArray[np.float32]]
-"""Creates a float32 array of this many zeros, in memory or in a memory-mapped file.
-
-The values must be zeros, so that a strategy that does not write every value still gives the same bits on every machine.
-"""
 
 
 def in_memory(count: int) -> NDArray[np.float32]:

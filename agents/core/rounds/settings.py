@@ -23,6 +23,9 @@ from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 
+_SHOWN_NAMES = 6
+"""Names of parameters in a message, so that it stays short."""
+
 
 class SettingsConflictError(FedbusError):
     """Two settings contradict each other; the message names them.
@@ -157,10 +160,6 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
             hint="omit the augmentations, or train on misclassified images (--train-on misclassified)",
         )
     return config.model_copy(update={"training": training.model_copy(update=steps._asdict())})
-
-
-_SHOWN_NAMES = 6
-"""Names of parameters in a message, so that it stays short."""
 
 
 def uses_methods(config: RunConfig) -> bool:

@@ -19,6 +19,8 @@ from fedbus.data.tables.schema import Scaling, TableSchema
 
 PartitionName = Annotated[str, Field(max_length=128)]
 """Name of the method that partitioned a dataset's examples across users."""
+SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}$")]
+"""At most 40 characters, because it is part of the names of users and of broker consumers, whose length is limited."""
 
 
 class UserShard(Frozen):
@@ -87,10 +89,6 @@ class RunDataset(Frozen):
         if repeated:
             raise ValueError(f"user {repeated[0]} is named more than once")
         return users
-
-
-SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}$")]
-"""At most 40 characters, because it is part of the names of users and of broker consumers, whose length is limited."""
 
 
 class SiteUsers(Frozen):

@@ -19,6 +19,9 @@ from fedbus.bus.schemas.values import Ref
 
 CONNECT_S = 5.0
 """Seconds that a command waits for the broker before it fails."""
+BEST: Literal["best"] = "best"
+RoundChoice = int | Literal["best"] | None
+"""The number of a round, ``best``, or ``None`` for the newest. Round 0 is the base model."""
 
 
 class RunUnknownError(FedbusError):
@@ -36,15 +39,13 @@ class RunStartLostError(FedbusError):
     code = "run_start_lost"
 
 
-async def _has_lost_start(bus: EventBus, run: str) -> bool:
-    """Return whether the broker has lost the first event of a run. Call this only if that event was not found.
+class ModelUnknownError(FedbusError):
+    """The run has no model for this round.
 
-    A damaged stream may list events of the run that it cannot read, or still contain later ones.
+    The message lists the rounds that have one; 0 is the base model. `--round best` needs an evaluated round.
     """
-    if await bus.unreadable_subjects(events_of(run)):
-        return True
-    # If no event is lost, the run never started. It may still have events, such as a request for a round.
-    return bool(bus.unreadable) and await first_event(bus, run) is not None
+
+    code = "model_unknown"
 
 
 async def find_run(bus: EventBus, run: str) -> RunStarted:
@@ -67,6 +68,17 @@ async def find_run(bus: EventBus, run: str) -> RunStarted:
             f"there is no run {run!r} on this bus", hint=f"{suggestion}fedbus run list shows all runs"
         )
     return stored.event.data
+
+
+async def _has_lost_start(bus: EventBus, run: str) -> bool:
+    """Return whether the broker has lost the first event of a run. Call this only if that event was not found.
+
+    A damaged stream may list events of the run that it cannot read, or still contain later ones.
+    """
+    if await bus.unreadable_subjects(events_of(run)):
+        return True
+    # If no event is lost, the run never started. It may still have events, such as a request for a round.
+    return bool(bus.unreadable) and await first_event(bus, run) is not None
 
 
 async def _run_names(bus: EventBus) -> list[str]:
@@ -94,20 +106,6 @@ async def first_event(bus: EventBus, run: str) -> Stored | None:
             if isinstance(item, Stored):
                 return item
     return None
-
-
-BEST: Literal["best"] = "best"
-RoundChoice = int | Literal["best"] | None
-"""The number of a round, ``best``, or ``None`` for the newest. Round 0 is the base model."""
-
-
-class ModelUnknownError(FedbusError):
-    """The run has no model for this round.
-
-    The message lists the rounds that have one; 0 is the base model. `--round best` needs an evaluated round.
-    """
-
-    code = "model_unknown"
 
 
 @dataclass(frozen=True)

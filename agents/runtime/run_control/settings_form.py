@@ -46,6 +46,8 @@ Basis = RunStarted | RunSources | None
 _SCHEMES = (RunSources.partition, "iid", "dirichlet:0.3", "shards:2")
 """Partitions that the form offers for all data."""
 _NO, _YES = "no", "yes"
+MODELS: Mapping[str, RoundChoice] = {"its base model": 0, "its best model": BEST, "its newest model": None}
+"""The models of an earlier run that a new run can begin with, by their texts in the form."""
 
 
 @dataclass(frozen=True)
@@ -70,7 +72,6 @@ class Field:
     group: str = ""
 
 
-MODELS: Mapping[str, RoundChoice] = {"its base model": 0, "its best model": BEST, "its newest model": None}
 BEGINS_WITH = Field(
     "begins_with",
     "--round",

@@ -49,6 +49,76 @@ from fedbus.bus.recording.files import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
+_SHARED_METHODS = {"proximal": 0.0, "personal": (), "ditto": 0.0, "has_control": False, "control": None}
+"""Settings of methods that connect a user's model with those of others. A user alone trains without them."""
+P = TypeVar("P", bound=Payload)
+Progress = Callable[[int, int], None]
+"""Called with the number of measured users and that of all users."""
+
+
+async def results_from_events(bus: EventBus, events: Sequence[Stored]) -> UserResults:
+    """Return the accuracy for each user, as far as it follows from the events.
+
+    Raises:
+        NoUserResultsError: the events do not suffice. The message has the reason.
+    """
+    newest = RunView.of(events).newest_evaluation
+    details = await read_document(bus, newest.details, EvaluationDetails) if newest else None
+    return user_results(events, details)
+
+
+async def measure_users(
+    bus: EventBus, events: Sequence[Stored], *, alone: bool, workers: int, progress: Progress = lambda done, total: None
+) -> UserResults:
+    """Return the accuracy for each user with the base model, the newest model and, if ``alone``, an own model.
+
+    If the run held back examples, all models predict these. Otherwise, they predict the held-out examples. Results that
+    follow from the events are not computed again.
+
+    Raises:
+        NoUserResultsError: the accuracy for each user cannot be computed. The message has the reason.
+        ObjectMissingError: the bus or recording does not have the users' examples.
+    """
+    users = labelled_users(events)
+    config = users.started.config
+    # Only predictions of the examples themselves, or of personal models, need more than the events.
+    needs_newest = config.held_back > 0 or users.have_models
+    if not alone and not needs_newest:
+        return await results_from_events(bus, events)
+    specs = {data.spec.sha256: await _lone_spec(bus, data) for data in _payloads(events, RoundPlanned)}
+    models = {0: users.started.base_model, **{data.round: data.model for data in _payloads(events, ModelPublished)}}
+    if not specs or not max(models):
+        raise NoUserResultsError("no round has a model yet")
+    shared = None if needs_newest else await results_from_events(bus, events)
+    base, newest = [np.frombuffer(await bus.objects.get(ref), "<f4") for ref in (models[0], models[max(models)])]
+    measurement = _Measurement(
+        base=base,
+        newest=newest if needs_newest else None,
+        held_back=_held_back(users) if config.held_back else None,
+        tasks=_trained_tasks(events) if alone else None,
+        specs=specs,
+        states=await _personal_models(bus, events, users, len(base)) if users.have_models else {},
+        personal=config.training.personal,
+    )
+    with temporary_folder("users") as folder:
+        started = users.started
+        sources = RunObjects(
+            dataset=started.dataset.name, artifacts=started.artifacts.name, base_model=started.base_model.name
+        )
+        copies = await copy_sources(bus, sources, folder)
+        run_data = RunData(
+            started.config.kind,
+            await read_document(bus, started.dataset, RunDataset),
+            await read_document(bus, started.artifacts, ArtifactManifest),
+            copies.objects.contents,
+            copies.artifacts,
+        )
+        tasks = [_whole_task(data) for data in _payloads(events, ImagesLabelled) if data.user in users.labels]
+        inputs = RoundInputs(next(iter(specs.values())), base, None)
+        with Elastic(_LoneLearner(run_data, measurement), workers) as crew:
+            measured = dict(_measured(crew.train(tasks, inputs), len(tasks), progress))
+    return _results(users, max(models), measured, alone=alone, shared=shared)
+
 
 @dataclass(frozen=True)
 class _MeasuredUser(TrainedUpdate):
@@ -161,77 +231,6 @@ class _LoneLearner(EngineLearner):
     def _base_by_class(self) -> tuple[float | None, ...]:
         """The accuracies of the base model by class, which are the same for all users."""
         return self._accuracies(self._measurement.base)
-
-
-P = TypeVar("P", bound=Payload)
-Progress = Callable[[int, int], None]
-"""Called with the number of measured users and that of all users."""
-_SHARED_METHODS = {"proximal": 0.0, "personal": (), "ditto": 0.0, "has_control": False, "control": None}
-"""Settings of methods that connect a user's model with those of others. A user alone trains without them."""
-
-
-async def results_from_events(bus: EventBus, events: Sequence[Stored]) -> UserResults:
-    """Return the accuracy for each user, as far as it follows from the events.
-
-    Raises:
-        NoUserResultsError: the events do not suffice. The message has the reason.
-    """
-    newest = RunView.of(events).newest_evaluation
-    details = await read_document(bus, newest.details, EvaluationDetails) if newest else None
-    return user_results(events, details)
-
-
-async def measure_users(
-    bus: EventBus, events: Sequence[Stored], *, alone: bool, workers: int, progress: Progress = lambda done, total: None
-) -> UserResults:
-    """Return the accuracy for each user with the base model, the newest model and, if ``alone``, an own model.
-
-    If the run held back examples, all models predict these. Otherwise, they predict the held-out examples. Results that
-    follow from the events are not computed again.
-
-    Raises:
-        NoUserResultsError: the accuracy for each user cannot be computed. The message has the reason.
-        ObjectMissingError: the bus or recording does not have the users' examples.
-    """
-    users = labelled_users(events)
-    config = users.started.config
-    # Only predictions of the examples themselves, or of personal models, need more than the events.
-    needs_newest = config.held_back > 0 or users.have_models
-    if not alone and not needs_newest:
-        return await results_from_events(bus, events)
-    specs = {data.spec.sha256: await _lone_spec(bus, data) for data in _payloads(events, RoundPlanned)}
-    models = {0: users.started.base_model, **{data.round: data.model for data in _payloads(events, ModelPublished)}}
-    if not specs or not max(models):
-        raise NoUserResultsError("no round has a model yet")
-    shared = None if needs_newest else await results_from_events(bus, events)
-    base, newest = [np.frombuffer(await bus.objects.get(ref), "<f4") for ref in (models[0], models[max(models)])]
-    measurement = _Measurement(
-        base=base,
-        newest=newest if needs_newest else None,
-        held_back=_held_back(users) if config.held_back else None,
-        tasks=_trained_tasks(events) if alone else None,
-        specs=specs,
-        states=await _personal_models(bus, events, users, len(base)) if users.have_models else {},
-        personal=config.training.personal,
-    )
-    with temporary_folder("users") as folder:
-        started = users.started
-        sources = RunObjects(
-            dataset=started.dataset.name, artifacts=started.artifacts.name, base_model=started.base_model.name
-        )
-        copies = await copy_sources(bus, sources, folder)
-        run_data = RunData(
-            started.config.kind,
-            await read_document(bus, started.dataset, RunDataset),
-            await read_document(bus, started.artifacts, ArtifactManifest),
-            copies.objects.contents,
-            copies.artifacts,
-        )
-        tasks = [_whole_task(data) for data in _payloads(events, ImagesLabelled) if data.user in users.labels]
-        inputs = RoundInputs(next(iter(specs.values())), base, None)
-        with Elastic(_LoneLearner(run_data, measurement), workers) as crew:
-            measured = dict(_measured(crew.train(tasks, inputs), len(tasks), progress))
-    return _results(users, max(models), measured, alone=alone, shared=shared)
 
 
 def _results(

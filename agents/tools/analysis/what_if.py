@@ -40,6 +40,17 @@ from fedbus.data.wording import some_of
 
 Model = NDArray[np.float32]
 """Trainable parameters, float32 [n]."""
+Progress = Callable[[int, int | None], object]
+"""Takes the number of finished steps, and the number of all."""
+RECORD_AGAIN = (
+    "record the run again: fedbus record RUN -o FILE --include all, or fedbus simulate --record FILE --include all"
+)
+
+
+class UserUnknownError(FedbusError):
+    """The recording has no update of this user, so there is none to leave out. The message names users who have one."""
+
+    code = "user_unknown"
 
 
 @dataclass(frozen=True)
@@ -187,19 +198,6 @@ def aggregate_again(
         for aggregation, event in run.deliveries(stored):
             if not (isinstance(update := event.event.data, UpdateSubmitted) and update.user in without):
                 aggregation.fold(event)
-
-
-Progress = Callable[[int, int | None], object]
-"""Takes the number of finished steps, and the number of all."""
-RECORD_AGAIN = (
-    "record the run again: fedbus record RUN -o FILE --include all, or fedbus simulate --record FILE --include all"
-)
-
-
-class UserUnknownError(FedbusError):
-    """The recording has no update of this user, so there is none to leave out. The message names users who have one."""
-
-    code = "user_unknown"
 
 
 class OtherRound(NamedTuple):

@@ -35,6 +35,14 @@ from fedbus.bus.recording.files import Recording, load_recording
 from fedbus.bus.recording.lines import FORMAT
 
 SHOWN_DIFFERENCES = 50
+SHOWN_USERS = 10
+"""How many of the most helpful and of the most harmful users are printed. The CSV file has all."""
+EACH = "each"
+"""Value of ``--without`` that leaves out one user after the other."""
+NOTE = (
+    "Each round starts from its recorded model, because clients trained its updates from that one. To train further "
+    "rounds with other settings, use fedbus fork."
+)
 
 
 def replay(
@@ -175,16 +183,6 @@ def other_strategies(recording: Recording, names: Sequence[str]) -> list[str]:
     recorded = started.config.strategy if started else ""
     allowed = (recorded, recorded.partition(":")[0]) if ":" in recorded else ()
     return [name for name in names if name not in allowed]
-
-
-EACH = "each"
-"""Value of ``--without`` that leaves out one user after the other."""
-SHOWN_USERS = 10
-"""How many of the most helpful and of the most harmful users are printed. The CSV file has all."""
-NOTE = (
-    "Each round starts from its recorded model, because clients trained its updates from that one. To train further "
-    "rounds with other settings, use fedbus fork."
-)
 
 
 def _print_what_if(recording: Recording, other: OtherAggregation, *, number: int | None, out: Path | None) -> None:

@@ -38,6 +38,14 @@ BEST_WIDTH = 79
 wrapped."""
 SUMMARISED = (RunStarted, RoundStarted, RoundFailed, ModelPublished, ModelEvaluated, RunFinished)
 """Event types that ``update_summaries`` needs."""
+_OTHER_ROWS: dict[str, Any] = {
+    **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
+    "quorum": {"fraction", "deadline_s"},
+    "labelling": {"provider", "error_rate"},
+    "asynchronous": {"buffer", "period_s"},
+    "training": {"epochs", "augmentations", "batch_size", "learning_rate", "augmentation", "encoding"},
+}
+"""Settings that other rows show, by their names in ``RunConfig``."""
 
 
 @dataclass
@@ -225,16 +233,6 @@ def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
             summary.models += 1
         case RoundFailed():
             summary.code = summary.code or data.code
-
-
-_OTHER_ROWS: dict[str, Any] = {
-    **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
-    "quorum": {"fraction", "deadline_s"},
-    "labelling": {"provider", "error_rate"},
-    "asynchronous": {"buffer", "period_s"},
-    "training": {"epochs", "augmentations", "batch_size", "learning_rate", "augmentation", "encoding"},
-}
-"""Settings that other rows show, by their names in ``RunConfig``."""
 
 
 def further_settings(config: RunConfig) -> dict[str, str]:

@@ -27,6 +27,17 @@ from fedbus.bus.schemas.values import Frozen
 
 DAY_S = 86_400.0
 """Seconds of a day, after which the pattern of day and night repeats."""
+PREDICTION_COST = 1 / 3
+"""Time to predict an example, relative to training on it. The backward pass takes about twice as long as the forward
+pass, as FedScale assumes, too."""
+EARLY_S = 1e-3
+"""Seconds before its start from which a period counts. A simulated clock may round the start down."""
+_unpack = Struct("<8I").unpack
+_UNIT = 2.0**-32
+_TURN, _DAILY = tau * _UNIT, tau / DAY_S
+_GOLDEN, _ROOT = (sqrt(5) - 1) / 2, sqrt(2) - 1
+"""Steps between the draws of successive cycles. Multiples of an irrational number fill the unit interval evenly, and
+take less time than another hash."""
 
 
 class FleetError(FedbusError):
@@ -143,19 +154,6 @@ def spec_with(base: FleetSpec, settings: Mapping[str, Any]) -> FleetSpec:
     except ValidationError as error:
         raise FleetError(f"these devices are impossible: {describe_error(error)}") from None
     return FleetSpec.model_construct(set(settings), **checked.model_dump())
-
-
-PREDICTION_COST = 1 / 3
-"""Time to predict an example, relative to training on it. The backward pass takes about twice as long as the forward
-pass, as FedScale assumes, too."""
-EARLY_S = 1e-3
-"""Seconds before its start from which a period counts. A simulated clock may round the start down."""
-_unpack = Struct("<8I").unpack
-_UNIT = 2.0**-32
-_TURN, _DAILY = tau * _UNIT, tau / DAY_S
-_GOLDEN, _ROOT = (sqrt(5) - 1) / 2, sqrt(2) - 1
-"""Steps between the draws of successive cycles. Multiples of an irrational number fill the unit interval evenly, and
-take less time than another hash."""
 
 
 class Device(NamedTuple):

@@ -53,6 +53,11 @@ from fedbus.bus.schemas.values import Ref
 Agent = Literal["dispatcher", "gateway", "aggregator"]
 AGENTS: tuple[Agent, ...] = get_args(Agent)
 """The agents that keep state about open rounds. The others react to single events."""
+UPDATES_AT_ONCE = 64
+"""Most updates that are added at once. More are not faster, because they no longer fit into the CPU's cache."""
+WAITING_BYTES = 1 << 24
+"""Bytes of updates that wait to be added. More would fill the memory with those of a large model."""
+_BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True)
@@ -72,13 +77,6 @@ class Restart:
         """Return whether the agent crashes after this event."""
         data = stored.event.data
         return self.after == data.TYPE and self.round in (None, getattr(data, "round", None))
-
-
-TOGETHER = 64
-"""Most updates that are added at once. More are not faster, because they no longer fit into the CPU's cache."""
-TOGETHER_BYTES = 1 << 24
-"""Bytes of updates that wait to be added. More would fill the memory with those of a large model."""
-_BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
 
 
 class SimulatedRun(Driver):
@@ -199,7 +197,7 @@ class SimulatedRun(Driver):
             self._publish(self._evaluations.next())
             return
         # Without devices, no round closes before its last update, so several can be handled together.
-        for count in range(1 if self._arrivals.is_virtual else TOGETHER):
+        for count in range(1 if self._arrivals.is_virtual else UPDATES_AT_ONCE):
             if (arrival := self._arrivals.next(until)) is None:
                 if count == 0 and until is None:
                     self._publish(self._evaluations.next())
@@ -211,7 +209,7 @@ class SimulatedRun(Driver):
     @property
     def _are_enough(self) -> bool:
         """Whether the updates that wait are worth adding, or take much memory."""
-        return self._adds_early and (len(self._updates) >= TOGETHER or self._waiting_bytes >= TOGETHER_BYTES)
+        return self._adds_early and (len(self._updates) >= UPDATES_AT_ONCE or self._waiting_bytes >= WAITING_BYTES)
 
     # The dispatcher
 

@@ -13,6 +13,9 @@ from numpy.typing import NDArray
 
 from fedbus.agents.tools.simulation.devices import EARLY_S, Device, FleetSpec, SimulatedFleet, hashed
 
+_Floats = NDArray[np.float64]
+_Indices = NDArray[np.int64]
+
 
 @dataclass(frozen=True)
 class Periods:
@@ -129,10 +132,6 @@ class TracedFleet:
 
 def _known(column: array[float] | None, index: int, other: float) -> float:
     return other if column is None or math.isnan(column[index]) else column[index]
-
-
-_Floats = NDArray[np.float64]
-_Indices = NDArray[np.int64]
 
 
 def merged_periods(index: _Indices, starts: _Floats, ends: _Floats, repeat_s: _Floats) -> Periods:

@@ -44,6 +44,36 @@ ALONE_S = 0.05
 short round would take longer than to train alone."""
 FRESH_AFTER_S = 2.0
 """Seconds of work in all rounds before workers take over a training function. They import its packages first."""
+START_METHOD = "fork" if sys.platform == "linux" else "spawn"
+"""How simulations and experiments start processes. Other systems cannot fork safely, so a process imports fedbus."""
+JOBS_AHEAD = 2
+"""Jobs that a worker has at a time, so that it never waits for the next one."""
+JOBS_PER_WORKER = 4
+"""Jobs into which the tasks of a round are split for each worker, so that all end at about the same time."""
+END_S = 5.0
+"""Seconds until a worker that does not end is killed."""
+CHECK_S = 1.0
+"""Seconds between checks whether the workers still run. A process that one has started can keep its connection open."""
+_ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"), "1")
+"""Environment in which numerical libraries use one core, because each core has its own worker."""
+_PROGRAM = """import sys
+descriptor, sys.path[:], sys.argv[1:] = int(sys.argv[1]), sys.argv[2:], []
+from fedbus.agents.tools.simulation.workers import work_on_copy
+work_on_copy(descriptor)"""
+"""The program of a fresh worker. It takes over its parent's module path before it imports fedbus."""
+
+
+class WorkerFailedError(FedbusError):
+    """A worker process of a simulation ended, or an error occurred in it, which the message contains.
+
+    After exit code -9, its memory was probably exhausted: use fewer workers.
+    """
+
+    code = "worker_failed"
+
+
+class _NotCopiedError(Exception):
+    """A fresh worker cannot get a copy of the learner."""
 
 
 class Elastic:
@@ -143,31 +173,6 @@ class Elastic:
             while self._models:
                 self._workers.evaluate(self._models.popleft())
         return self._workers
-
-
-START_METHOD = "fork" if sys.platform == "linux" else "spawn"
-"""How simulations and experiments start processes. Other systems cannot fork safely, so a process imports fedbus."""
-JOBS_AHEAD = 2
-"""Jobs that a worker has at a time, so that it never waits for the next one."""
-JOBS_PER_WORKER = 4
-"""Jobs into which the tasks of a round are split for each worker, so that all end at about the same time."""
-END_S = 5.0
-"""Seconds until a worker that does not end is killed."""
-CHECK_S = 1.0
-"""Seconds between checks whether the workers still run. A process that one has started can keep its connection open."""
-
-
-class WorkerFailedError(FedbusError):
-    """A worker process of a simulation ended, or an error occurred in it, which the message contains.
-
-    After exit code -9, its memory was probably exhausted: use fewer workers.
-    """
-
-    code = "worker_failed"
-
-
-class _NotCopiedError(Exception):
-    """A fresh worker cannot get a copy of the learner."""
 
 
 class _Workers:
@@ -371,13 +376,6 @@ def use_one_thread() -> None:
     os.environ.update(_ONE_THREAD)
     if (torch := sys.modules.get("torch")) is not None:
         torch.set_num_threads(1)
-
-
-_ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"), "1")
-"""Environment in which numerical libraries use one core, because each core has its own worker."""
-_PROGRAM = """import sys
-descriptor, sys.path[:], sys.argv[1:] = int(sys.argv[1]), sys.argv[2:], []
-work_on_copy(descriptor)"""
 
 
 class _FreshProcess:

@@ -40,6 +40,15 @@ from fedbus.agents.core.strategies.strategy import (
 )
 from fedbus.bus.errors import FedbusError
 
+SIGN_FLIP = 1.0
+"""Default factor of sign-flip, which keeps the norm of the update."""
+NOISE = 1.0
+"""Default standard deviation of noise. Values usually change much less in a round."""
+SMALLEST_STEP = 1e-5
+"""The search of ``largest_step`` ends here, as in the paper, even if Krum would select an honest update."""
+Block = tuple[slice, NDArray[np.float32]]
+"""A range of coordinates, and the values of all updates there, float32 [users, width]."""
+
 
 def under_attack(strategy: AnyStrategy, started: RunStarted, number: int) -> AnyStrategy:
     """Return the strategy of round ``number``: this one, unless hostile users forge their updates."""
@@ -151,14 +160,6 @@ class AttackedStrategy(Strategy[ForgedUpdates]):
         self.strategy.step(accumulator.inner, step)
 
 
-SIGN_FLIP = 1.0
-"""Default factor of sign-flip, which keeps the norm of the update."""
-NOISE = 1.0
-"""Default standard deviation of noise. Values usually change much less in a round."""
-Block = tuple[slice, NDArray[np.float32]]
-"""A range of coordinates, and the values of all updates there, float32 [users, width]."""
-
-
 def forged_blocks(spec: AttackSpec, updates: StoredUpdates, seeds: Mapping[str, int]) -> Iterator[Block]:
     """Yield the blocks of the round's updates, with forged rows for the hostile users.
 
@@ -244,10 +245,6 @@ def largest_shift(updates: StoredUpdates, honest: NDArray[np.bool_]) -> float:
     largest = squared_distances(updates)[np.ix_(honest, honest)].max()
     roots = np.sqrt(np.maximum(np.square(products) + squared_deviation * (largest - squares), 0.0))
     return float(((products + roots) / squared_deviation).min())
-
-
-SMALLEST_STEP = 1e-5
-"""The search of ``largest_step`` ends here, as in the paper, even if Krum would select an honest update."""
 
 
 def largest_step(updates: StoredUpdates, honest: NDArray[np.bool_]) -> float:

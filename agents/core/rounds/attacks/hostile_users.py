@@ -1,4 +1,4 @@
-"""Select the hostile users of a run, check that its attack is possible, and put a backdoor into their images.
+"""Set up the attack of a run: select the hostile users and, for a backdoor, mark their images with a patch.
 
 The backdoor is that of Gu et al., BadNets: Identifying Vulnerabilities in the Machine Learning Model Supply Chain
 (2017, arXiv 1708.06733). Images with a patch are trained as one target class. A model with the backdoor then takes any
@@ -24,6 +24,11 @@ TEXT = "text"
 """Task type whose examples have no classes: their labels are the next tokens."""
 COMPARE_UPDATES = ("min-max", "fang")
 """Attacks that compare each update of a round with all others."""
+PATCHED = 0.5
+"""Default fraction of a hostile user's images with the patch. The others keep the model accurate."""
+_SQUARES = 7
+"""How many squares of the patch fit along the shorter side of an image: the patch has two by two of them. Models with
+few trainable layers hardly learn a smaller one."""
 
 
 class AttackError(FedbusError):
@@ -82,13 +87,6 @@ def select_hostile(spec: AttackSpec, users: Sequence[str]) -> tuple[str, ...]:
             hint=f"use a smaller fraction: users={MAX_ATTACKERS / len(users):.2g}",
         )
     return select_users(users, count, random_generator(spec.seed, "hostile-users"))
-
-
-PATCHED = 0.5
-"""Default fraction of a hostile user's images with the patch. The others keep the model accurate."""
-_SQUARES = 7
-"""How many squares of the patch fit along the shorter side of an image: the patch has two by two of them. Models with
-few trainable layers hardly learn a smaller one."""
 
 
 def with_patch(images: NDArray[np.uint8]) -> NDArray[np.uint8]:

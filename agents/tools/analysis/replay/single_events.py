@@ -45,6 +45,17 @@ from fedbus.bus.errors import FedbusError, ObjectCorruptError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 
+_LATE = ("stale", "duplicate")
+"""Codes of rejections that follow from the events alone."""
+NORM_TOLERANCE = 1e-12
+"""Maximum relative difference of an update's L2 norm, because its last digits depend on the CPU."""
+LOSS_TOLERANCE = 1e-4
+"""Maximum difference of a loss, because the last digits of logits depend on the CPU. For a loss above 1, the difference
+is relative."""
+
+HeldOut = Callable[[NDArray[np.float32]], ModelScores]
+"""Evaluates a model with the given trainable parameters, float32 [n], on the recorded held-out examples."""
+
 
 class LabellerReplay:
     """Repeats the labelling with the run's config and data.
@@ -93,12 +104,6 @@ class LabellerReplay:
                 seed=self._started.config.seed,
             )
         return self._labeller.label(data.user)
-
-
-_LATE = ("stale", "duplicate")
-"""Codes of rejections that follow from the events alone."""
-NORM_TOLERANCE = 1e-12
-"""Maximum relative difference of an update's L2 norm, because its last digits depend on the CPU."""
 
 
 class GatewayReplay:
@@ -171,14 +176,6 @@ def _norm(replayed: float, recorded: float | None) -> float | None:
     """Return the recorded norm if it agrees with the replayed one. Older gateways did not record it."""
     is_same = recorded is None or math.isclose(replayed, recorded, rel_tol=NORM_TOLERANCE)
     return recorded if is_same else replayed
-
-
-LOSS_TOLERANCE = 1e-4
-"""Maximum difference of a loss, because the last digits of logits depend on the CPU. For a loss above 1, the difference
-is relative."""
-
-HeldOut = Callable[[NDArray[np.float32]], ModelScores]
-"""Evaluates a model with the given trainable parameters, float32 [n], on the recorded held-out examples."""
 
 
 class EvaluatorReplay:

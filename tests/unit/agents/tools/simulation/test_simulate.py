@@ -107,7 +107,7 @@ def test_a_device_that_never_answers_is_too_late_at_the_deadline():
 
 
 def test_a_slow_machine_is_not_too_late_without_devices(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("fedbus.agents.tools.simulation.run.TOGETHER", 1)
+    monkeypatch.setattr("fedbus.agents.tools.simulation.run.UPDATES_AT_ONCE", 1)
     config = small(quorum=QuorumSpec(deadline_s=1e-6, extensions=0))
     run = simulated(config, train=shifted, keeps_updates=True)
     assert [(data.reason, data.accepted) for data in events_of(run, RoundClosed)] == [("all", 4)] * 2

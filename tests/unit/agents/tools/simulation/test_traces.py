@@ -16,7 +16,8 @@ from hypothesis import strategies as st
 from fedbus.agents.tools.simulation.devices import Fleet, FleetError
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
 from fedbus.agents.tools.simulation.traces import TracedFleet, merged_periods
-from fedbus.agents.tools.simulation.traces_files import Meaning, meaning_of, trace_of
+from fedbus.agents.tools.simulation.traces_columns import Meaning, meaning_of
+from fedbus.agents.tools.simulation.traces_files import trace_of
 from fedbus.data.tables.table import Table
 
 TABLE = """user,examples_per_s,download_kbit_s,upload_kbit_s,from_s,to_s

@@ -1,0 +1,75 @@
+"""Find out from the name of a column which property of a device it has, and in which unit."""
+
+from __future__ import annotations
+
+import re
+from typing import Literal, NamedTuple
+
+Property = Literal["name", "speed", "time", "download", "upload", "network", "from", "to", "repeat"]
+_SECONDS = {"ms": 1e-3, "s": 1.0, "min": 60.0, "h": 3_600.0, "": 1.0}
+_SPELLINGS = {"sec": "s", "second": "s", "minute": "min", "hour": "h", "hr": "h", "millisecond": "ms"}
+_TIMES: dict[str, Property] = {
+    **dict.fromkeys(("from", "start", "begin"), "from"),
+    **dict.fromkeys(("to", "end", "until"), "to"),
+    **dict.fromkeys(("repeat", "finishtime"), "repeat"),
+}
+_NETWORK: dict[str, Property] = {"down": "download", "up": "upload", "": "network"}
+_NAME = re.compile(r"(?:(?:user|device|client|phone)(?:s?name|id)?|name|g?uid|id)", re.I)
+_EXAMPLE = r"(?:example|sample|image)s?"
+_SPEED = re.compile(rf"{_EXAMPLE}(?:/|per)s(?:ec(?:ond)?)?", re.I)
+_TIME = re.compile(rf"(?:train(?:ing)?)?(?P<unit>m?s|sec(?:ond)?s?|milliseconds?)(?:/|per){_EXAMPLE}", re.I)
+_PERIOD = re.compile(rf"(?:online|available)?(?P<end>{'|'.join(_TIMES)})(?:time)?(?P<unit>[a-z]*)", re.I)
+_BANDWIDTH = re.compile(r"(?:(?P<way>down|up)(?:load)?|bandwidth|network)(?:speed|rate)?(?P<unit>.*)", re.I)
+_RATE = re.compile(r"(?P<size>[kmg]?)(?P<what>bits?|bytes?|b)(?P<per>ps|/?(?:per)?s(?:ec(?:ond)?)?)", re.I)
+
+
+class Meaning(NamedTuple):
+    """The meaning of a column.
+
+    Attributes:
+        property: ``speed`` is in examples per second and ``time`` in seconds per example; ``network`` is the bandwidth
+            in both directions.
+        factor: converts the column's numbers to seconds, or to bytes per second. None if the name has no unit.
+    """
+
+    property: Property
+    factor: float | None = 1.0
+
+
+def meaning_of(name: str) -> Meaning | None:
+    """Return the meaning of the column with this name, or None if it does not describe devices."""
+    plain = re.sub(r"[\s_()\[\].,-]", "", name)
+    if _NAME.fullmatch(plain):
+        return Meaning("name")
+    if _SPEED.fullmatch(plain):
+        return Meaning("speed")
+    if match := _TIME.fullmatch(plain):
+        return Meaning("time", _seconds_in(match["unit"]))
+    if (match := _PERIOD.fullmatch(plain)) and (factor := _seconds_in(match["unit"])):
+        return Meaning(_TIMES[match["end"].lower()], factor)
+    if (match := _BANDWIDTH.fullmatch(plain)) and (not match["unit"] or _RATE.fullmatch(match["unit"])):
+        return Meaning(_NETWORK[(match["way"] or "").lower()], bytes_per_second_in(match["unit"]))
+    return None
+
+
+def _seconds_in(unit: str) -> float | None:
+    """Return the seconds in a unit of time, or None if it is unknown."""
+    unit = unit.lower()
+    singular = unit.removesuffix("s") if len(unit) > 2 else unit
+    return _SECONDS.get(_SPELLINGS.get(singular, singular))
+
+
+def bytes_per_second_in(unit: str) -> float | None:
+    """Return the bytes per second in a unit of bandwidth, or None if it is missing, unknown or ambiguous.
+
+    ``kb/s`` is ambiguous: some write it for kilobits, others for kilobytes.
+    """
+    match = _RATE.fullmatch(unit)
+    if match is None:
+        return None
+    scale = {"": 1.0, "k": 1e3, "m": 1e6, "g": 1e9}[match["size"].lower()]
+    if match["what"].lower() == "b":
+        if match["what"] == "B":
+            return scale
+        return scale / 8 if match["per"].lower() == "ps" else None
+    return scale / 8 if match["what"].lower().startswith("bit") else scale

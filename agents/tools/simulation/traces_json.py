@@ -1,0 +1,148 @@
+"""Convert a JSON file with real devices, such as a trace of FedScale or FLASH, to a table."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from itertools import zip_longest
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.tools.simulation.devices import DAY_S, FleetError
+from fedbus.agents.tools.simulation.traces_columns import meaning_of
+from fedbus.data.file_access import read_text
+from fedbus.data.formats.table_files import MAX_BYTES
+from fedbus.data.tables.table import Table, as_column
+
+_SPECIAL = frozenset({"computation", "communication", "active", "down_u", "up_u", "messages", "periods"})
+"""Fields that JSON files with devices have, and plain tables do not."""
+_FORWARD_AND_BACKWARD = 3
+"""FedScale's traces have the time to predict. It assumes that training takes three times as long."""
+_CHARGING, _WIFI, _LOCKED = "charging", "wifi", "locked"
+_CHANGES = {
+    "battery_charged_on": (_CHARGING, True),
+    "battery_charged_off": (_CHARGING, False),
+    "screen_lock": (_LOCKED, True),
+    "screen_unlock": (_LOCKED, False),
+    "wifi": (_WIFI, True),
+    **dict.fromkeys(("unknown", "2g", "3g", "4g", "5g"), (_WIFI, False)),
+}
+"""Events in FLASH's traces that decide whether a phone may train: it must be locked, charging and in a WiFi."""
+_Period = tuple[float, float]
+
+
+def read_json_devices(path: Path) -> Table | None:
+    """Return a table of the devices in a JSON file, with a row for each period in which a device is available.
+
+    The file has an object by device name, or a list of objects. They can have the same fields as the columns of a
+    table, and ``periods`` as a list of pairs of seconds. These formats are recognised, too:
+
+    - FedScale (Lai et al. 2022): ``client_device_capacity`` and ``client_behave_trace``, converted to JSON. See
+      benchmark/dataset/data/device_info/README.md in github.com/SymbioticLab/FedScale.
+    - FLASH (Yang et al. 2021): ``state_traces.json`` and ``speed_distri.json`` in github.com/PKU-Chengxu/FLASH.
+
+    Return None if the file has something else, such as a table.
+
+    Raises:
+        FleetError: a device has malformed periods.
+    """
+    if not path.is_file() or path.stat().st_size > MAX_BYTES:
+        return None
+    with path.open("rb") as stream:
+        start = stream.read(64)
+    if not start.replace(b"\0", b"").lstrip(b"\xef\xbb\xbf\xff\xfe \r\n\t").startswith((b"{", b"[")):
+        return None
+    try:
+        content = json.loads(read_text(path))
+    except (ValueError, RecursionError):
+        return None
+    if isinstance(content, Mapping):
+        records: Iterable[tuple[str | None, Any]] = content.items()
+    elif isinstance(content, list):
+        records = ((None, record) for record in content)
+    else:
+        return None
+    values = content.values() if isinstance(content, Mapping) else content
+    if not values or not all(isinstance(value, Mapping) for value in values):
+        return None
+    if not any(name in _SPECIAL or meaning_of(name) for name in next(iter(values))):
+        return None
+    rows = [row for number, (name, record) in enumerate(records, 1) for row in _rows(path, number, name, record)]
+    names = dict.fromkeys(name for row in rows for name in row)
+    return Table(str(path), {name: as_column([row.get(name) for row in rows]) for name in names})
+
+
+def _rows(path: Path, number: int, name: str | None, record: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the rows of one device."""
+    device: dict[str, Any] = {} if name is None else {"device": name}
+    periods: Sequence[_Period] | None = None
+    try:
+        for field, value in record.items():
+            match field:
+                case "computation":
+                    device["ms_per_example"] = _FORWARD_AND_BACKWARD * value
+                case "communication":
+                    device["network_kbit_s"] = value
+                case "down_u" | "up_u":
+                    device["download_bytes_s" if field == "down_u" else "upload_bytes_s"] = 1024 * value
+                case "periods":
+                    periods = [(float(start), float(end)) for start, end in value]
+                case "active" if isinstance(value, list):
+                    # A phone that is still available at the end of the trace has no last time in "inactive".
+                    device["repeat_s"] = record["finish_time"]
+                    pairs = zip_longest(value, record["inactive"], fillvalue=record["finish_time"])
+                    periods = [(start, end) for start, end in pairs if start < end]
+                case "messages":
+                    periods, device["repeat_s"] = _periods_of_phone(value)
+                case "inactive" | "finish_time" if "active" in record:
+                    pass
+                case _ if name is None or getattr(meaning_of(field), "property", "") != "name":
+                    device[field] = value
+    except (KeyError, TypeError, ValueError) as error:
+        raise FleetError(
+            f"{path}, device {name or number}: its field {field} is malformed: {error}", hint="correct the file"
+        ) from None
+    if periods is None:
+        yield device
+    # A device that is never available has an empty period.
+    for start, end in [(0.0, 0.0)] if periods is not None and not periods else periods or ():
+        yield {**device, "from_s": start, "to_s": end}
+
+
+def _periods_of_phone(messages: str) -> tuple[list[_Period], float]:
+    """Return the periods in which a phone may train, and the whole days that its trace covers, in seconds.
+
+    Times begin at the midnight before the first message. Each message has a time, a tab and what changed. Messages
+    without a valid time are skipped.
+
+    Raises:
+        ValueError: no message has a valid time.
+    """
+    state = {_CHARGING: False, _WIFI: False, _LOCKED: False}
+    periods: list[_Period] = []
+    midnight: datetime | None = None
+    since: float | None = None
+    now = 0.0
+    lines = [line.strip().partition("\t") for line in messages.split("\n") if line.strip()]
+    for time, _, change in lines:
+        try:
+            moment = datetime.fromisoformat(time.strip())
+        except ValueError:
+            continue
+        midnight = midnight or moment.replace(hour=0, minute=0, second=0)
+        now = max(now, (moment - midnight) / timedelta(seconds=1))
+        if known := _CHANGES.get(change.strip().lower()):
+            state[known[0]] = known[1]
+        may_train = all(state.values())
+        if may_train and since is None:
+            since = now
+        elif not may_train and since is not None:
+            periods.append((since, now))
+            since = None
+    if lines and midnight is None:
+        raise ValueError(f"{lines[0][0][:40]!r} is not a time")
+    if since is not None:
+        periods.append((since, now))
+    return periods, max(1, math.ceil(now / DAY_S)) * DAY_S
