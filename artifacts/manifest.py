@@ -13,16 +13,14 @@ from pydantic import BeforeValidator, Field, JsonValue, ValidationError, model_v
 
 from fedbus.artifacts.errors import ArtifactIntegrityError, ManifestError
 from fedbus.artifacts.model_specs import OMIT_NONE, Frozen, ImageSpec, ModelFacts
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.process.files import sha256_of
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import Ref, Sha256
 
 MANIFEST_NAME = "manifest.json"
 WEIGHTS_FILE = "weights.safetensors"
 """The frozen weights of the training step. The ONNX models refer to this file name in their own folder."""
-DEFAULT_KIND = "image-classification"
-REGRESSION = "regression"
-"""Task type of models that estimate a quantity."""
 ORT_TRAINING = "ort-training"
 """The engine of onnxruntime's training build, native and in the browser."""
 STEP = "step"
@@ -96,7 +94,7 @@ class ArtifactFile(Frozen):
 
     path: str
     size: Annotated[int, Field(ge=0)]
-    sha256: Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
+    sha256: Sha256
     media_type: Annotated[str, Field(max_length=100)]
 
     @model_validator(mode="after")

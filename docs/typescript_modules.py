@@ -25,7 +25,6 @@ from fedbus.agents.core.client_protocol.runs import RunLine
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -40,6 +39,7 @@ from fedbus.agents.tools.analysis.report.text import UNEVEN
 from fedbus.agents.tools.experiments.state_file import SweepState
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, TOKENIZER, ArtifactManifest
+from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.tokens import Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText

@@ -16,6 +16,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.bus.client import CaughtUp
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of, filter_of
+from fedbus.bus.schemas.values import NAME_PATTERN
 
 KEEP_ALIVE_S = 15.0
 """Seconds between comments on a quiet feed. Proxies often close a connection after 30 or 60 seconds without data."""
@@ -30,7 +31,6 @@ _HEADERS = [
     # Without it, nginx holds events back until its buffer is full.
     (b"x-accel-buffering", b"no"),
 ]
-_RUN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
 _SEQUENCE = re.compile(r"\d{1,15}")
 
 
@@ -54,7 +54,7 @@ class EventFeed:
         run = scope["path_params"]["run"]
         query = QueryParams(scope.get("query_string", b""))
         since = Headers(scope=scope).get("last-event-id") or query.get("since") or "0"
-        if not _RUN.fullmatch(run) or not _SEQUENCE.fullmatch(since):
+        if not NAME_PATTERN.fullmatch(run) or not _SEQUENCE.fullmatch(since):
             await PlainTextResponse(
                 "the run's name is invalid, or since or Last-Event-ID is not a stream sequence\n", 400
             )(scope, receive, send)

@@ -16,10 +16,9 @@ from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
 from fedbus.bus.errors import FedbusError, ObjectMissingError
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
 
 log = logging.getLogger(__name__)
-_SHA256 = re.compile(r"[0-9a-f]{64}")
 _RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})")
 _MAX_REFS = 4096
 """Number of objects whose size and media type are remembered. That saves a request to the broker when such an object is
@@ -75,7 +74,7 @@ class Objects:
         sha256 = request.path_params["sha256"]
         if not self._driver.core.is_caught_up:
             return _not_ready()
-        if not _SHA256.fullmatch(sha256):
+        if not SHA256_PATTERN.fullmatch(sha256):
             return _missing()
         if self._driver.runs.is_secret(sha256) is None:
             # No open run needs the object. Whether it is secret depends on finished runs.

@@ -9,6 +9,7 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from fedbus.agents.core.client_protocol.limits import BAN_S, Limits
 from fedbus.agents.runtime.bundled_files import PAGE
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT
 from fedbus.agents.runtime.settings import TextList
 
 
@@ -21,7 +22,10 @@ class GatewaySettings(BaseSettings, Limits):
 
     host: str = Field(default="127.0.0.1", description="address to listen on. `fedbus up` uses `--host` instead")
     port: int = Field(
-        default=8700, ge=0, le=65535, description="port to listen on, unless `--port` is given; 0: a free port"
+        default=DEFAULT_GATEWAY_PORT,
+        ge=0,
+        le=65535,
+        description="port to listen on, unless `--port` is given; 0: a free port",
     )
     join_token: SecretStr | None = Field(
         default=None,

@@ -22,6 +22,7 @@ from fedbus.agents.core.client_protocol.connections import Upload
 from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.bus.process.crash_points import crash_point
+from fedbus.bus.schemas.values import SHA256_PATTERN
 
 log = logging.getLogger(__name__)
 MAX_IN_MEMORY = 1 << 20
@@ -30,7 +31,6 @@ memory at any time."""
 _INLINE = 1 << 16
 """Bytes of the largest chunk that is written without a thread. Handing it to one would take longer than the write."""
 _LEASE = re.compile(r"[^.]+\.\d+\.[^.]+\.\d+(\.[0-9a-f]+)?")
-_SHA256 = re.compile(r"[0-9a-f]{64}")
 
 
 class Spool:
@@ -131,7 +131,7 @@ class Spool:
                 files = list(folder.iterdir())
                 # The folder's time changes when a file is added, a file's time when it grows.
                 newest = max(path.stat().st_mtime for path in (folder, *files))
-                if time.time() - newest > self._keep_s and all(_SHA256.fullmatch(path.name) for path in files):
+                if time.time() - newest > self._keep_s and all(SHA256_PATTERN.fullmatch(path.name) for path in files):
                     shutil.rmtree(folder, ignore_errors=True)
 
 

@@ -20,15 +20,15 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from fedbus.agents.core.schemas.events import ROLES
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.bus.broker.permissions import new_passwords
-from fedbus.bus.broker.settings import DEFAULT_URL, BusSettings
+from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, DEFAULT_URL, BusSettings
 from fedbus.bus.process.files import write_private
 from fedbus.bus.schemas.payload import GATEWAY, OPERATOR, SITE
 from fedbus.bus.schemas.tokens import operators_token
 
 DEFAULT_STORE = Path(".fedbus")
-DEFAULT_GATEWAY_URL = "http://127.0.0.1:8700"
+DEFAULT_GATEWAY_PORT = 8700
+DEFAULT_GATEWAY_URL = f"http://127.0.0.1:{DEFAULT_GATEWAY_PORT}"
 FILE_NAME, GATEWAY_FILE = "connection.json", "gateway.url"
-DEFAULT_PORT = 4222
 _LOGINS = ("NATS_USER", "NATS_PASSWORD", "NATS_TOKEN", "NATS_CREDS")
 
 
@@ -218,5 +218,5 @@ def _host_and_port(url: str) -> tuple[str, int]:
     parts = urlsplit(url if "//" in url else f"//{url}")
     host = "127.0.0.1" if parts.hostname in ("localhost", "::1") else parts.hostname or ""
     with contextlib.suppress(ValueError):
-        return ("" if parts.username else host, parts.port or DEFAULT_PORT)
+        return ("" if parts.username else host, parts.port or DEFAULT_BROKER_PORT)
     return ("", 0)

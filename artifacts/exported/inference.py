@@ -12,9 +12,10 @@ from pydantic import ValidationError
 
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS
-from fedbus.artifacts.manifest import DEFAULT_KIND, ArtifactManifest
+from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.artifacts.weights import Weights
 from fedbus.data.tables.schema import Scaling
 

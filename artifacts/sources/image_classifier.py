@@ -15,11 +15,11 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATIO
 
 from fedbus.artifacts.building.trainable_model import head_parameters
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import DEFAULT_KIND
 from fedbus.artifacts.model_input import RESIZING, SIZE_HINT, class_settings, describe_resizing, image_steps
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.hub import card_licence, json_file, loading
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.data.class_names import bounded, make_unique
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing, as_size, sides

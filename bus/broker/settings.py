@@ -13,7 +13,8 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.schemas.payload import OPERATOR
 
-DEFAULT_URL = "nats://127.0.0.1:4222"
+DEFAULT_BROKER_PORT = 4222
+DEFAULT_URL = f"nats://127.0.0.1:{DEFAULT_BROKER_PORT}"
 SCHEMES = ("nats", "tls", "ws", "wss")
 """URL schemes that nats-py supports. The last two need the package aiohttp."""
 CREDENTIALS = (b"BEGIN NATS USER JWT", b"BEGIN USER NKEY SEED")

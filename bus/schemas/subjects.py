@@ -20,6 +20,7 @@ from typing import Literal
 
 from fedbus.bus.errors import MalformedEventError, MalformedSubjectError
 from fedbus.bus.schemas.payload import BusMessage, Live, Payload, payload_of
+from fedbus.bus.schemas.values import NAME_PATTERN
 
 EVENTS = "ev.>"
 EVENT_STREAM = "EVENTS"
@@ -32,7 +33,6 @@ Without it, a site's broker would not forward events to the hub. The hub's nats-
 DEAD_LETTERS = "dlq.>"
 ALL_TOKENS = "token.*"
 ALL_DELETIONS = "deleted.*"
-_TOKEN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
 _SEQUENCE = re.compile(r"[1-9]\d{0,18}")
 _MIN_TOKENS = 4
 """Number of tokens in the shortest event subject: ``ev.<run>.<noun>.<verb>``."""
@@ -82,7 +82,7 @@ def parse_event_subject(subject: str) -> EventSubject:
         NoWordsError: this process has not declared any messages.
     """
     tokens = subject.split(".")
-    if len(tokens) < _MIN_TOKENS or tokens[0] != "ev" or not all(_TOKEN.fullmatch(token) for token in tokens):
+    if len(tokens) < _MIN_TOKENS or tokens[0] != "ev" or not all(NAME_PATTERN.fullmatch(token) for token in tokens):
         raise MalformedSubjectError(f"{subject!r} is not ev.<run>.<noun>.<verb>…")
     parts = EventSubject(tokens[1], f"{tokens[2]}.{tokens[3]}", tuple(tokens[4:]))
     try:
@@ -227,7 +227,7 @@ def valid_token(token: str) -> str:
         MalformedSubjectError: it is empty or longer than 64 characters, begins with ``-`` or ``_``, or has characters
             other than a to z, A to Z, digits, ``-`` and ``_``.
     """
-    if not _TOKEN.fullmatch(token):
+    if not NAME_PATTERN.fullmatch(token):
         raise MalformedSubjectError(
             f"{token!r} cannot be a name",
             hint="use 1 to 64 of the characters a to z, A to Z, 0 to 9, '-' and '_', and begin with a letter or digit",

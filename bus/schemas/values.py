@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Any
 
 from pydantic import BaseModel, ConfigDict, Field, StringConstraints
@@ -17,9 +18,13 @@ MAX_CLASSES = 10_000
 """Largest number of classes in a dataset. An index then has at most four digits, which bounds the size of events with
 many labels."""
 
-Name = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$")]
+NAME_PATTERN = re.compile("[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
+SHA256_PATTERN = re.compile("[0-9a-f]{64}")
+
+Name = Annotated[str, StringConstraints(pattern=f"^{NAME_PATTERN.pattern}$")]
 """The name of a run, user or client: valid as one token of a NATS subject."""
-Sha256 = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{64}$")]
+Sha256 = Annotated[str, StringConstraints(pattern=f"^{SHA256_PATTERN.pattern}$")]
+ObjectName = Annotated[str, StringConstraints(pattern=f"^sha256-{SHA256_PATTERN.pattern}$")]
 RoundNumber = Annotated[int, Field(ge=0, le=1_000_000)]
 ShortText = Annotated[str, StringConstraints(max_length=500)]
 MAX_CLASS_NAME = 200
@@ -49,7 +54,7 @@ class Ref(Frozen):
     """A reference to an object, which is named by its SHA-256."""
 
     bucket: Name = "objects"
-    name: Annotated[str, StringConstraints(pattern=r"^sha256-[0-9a-f]{64}$")]
+    name: ObjectName
     size: int = Field(ge=0, description="bytes")
     sha256: Sha256
     media_type: str = Field(default="application/octet-stream", max_length=100)

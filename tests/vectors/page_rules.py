@@ -5,10 +5,11 @@ from __future__ import annotations
 from itertools import product
 from typing import Any
 
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION, noun_for_examples
+from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.metric import error_text, metric_of
 from fedbus.agents.core.views.pace import about
 from fedbus.agents.tools.experiments.scores import spread_of
+from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from tests.builders import config
 
 KINDS = (DEFAULT_KIND, "vectors", REGRESSION)

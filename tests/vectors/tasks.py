@@ -14,9 +14,9 @@ from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import re
 from collections.abc import Sequence
 
 import numpy as np
@@ -15,13 +14,12 @@ from fedbus.agents.core.labels.errors import LabelsFileError, TruthMissingError
 from fedbus.agents.core.labels.label_file import LabelFile
 from fedbus.agents.core.labels.labels import Answer, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, SHA256_PATTERN
 
 Images = Sequence[NDArray[np.uint8]] | NDArray[np.uint8]
 """Images, uint8 [height, width, channels] each."""
 _TRUTH = TypeAdapter(dict[str, list[int]])
 _ANSWERS = TypeAdapter(dict[str, list[str | None] | str | None])
-_DIGEST = re.compile("[0-9a-f]{64}")
 
 
 class SimulatedLabeller:
@@ -96,7 +94,7 @@ class RecordedAnswers:
 
     def _check_names(self) -> None:
         """Reject a file that names images by their ids in a dataset, because a run has only their pixels."""
-        if self._by_user or not self._by_image or any(_DIGEST.fullmatch(key) for key in self._by_image):
+        if self._by_user or not self._by_image or any(SHA256_PATTERN.fullmatch(key) for key in self._by_image):
             return
         raise LabelsFileError(
             f"{self._file} names images by id, such as {next(iter(self._by_image))!r}, and not by the SHA-256 of their "

@@ -10,7 +10,6 @@ from fedbus.agents.core.learning.task_types import check_task_type
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import (
-    DEFAULT_KIND,
     FEDNOVA,
     SCAFFOLD,
     AsynchronousSpec,
@@ -21,6 +20,7 @@ from fedbus.agents.core.schemas.run_config import (
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import FedbusError
 
 _SHOWN_NAMES = 6

@@ -12,12 +12,9 @@ from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_v
 
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.setting import setting
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name
 
-DEFAULT_KIND = "image-classification"
-"""Task type of a run whose settings name none."""
-REGRESSION = "regression"
-"""Task type of runs whose models estimate a quantity."""
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
 DEFAULT_BATCH_SIZE = 10

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 
 
 class Metric(NamedTuple):

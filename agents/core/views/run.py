@@ -25,10 +25,10 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.results import Halves, Score
-from fedbus.agents.core.schemas.run_config import REGRESSION
 from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.status import RunPhase
+from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 

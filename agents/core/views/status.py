@@ -15,8 +15,8 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
 )
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND
 from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.envelope import Stored
 
 RunStatus = Literal["waiting", "labelling", "running", "completed", "failed", "cancelled"]

@@ -36,7 +36,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import REGRESSION
+from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Frozen

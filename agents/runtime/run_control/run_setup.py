@@ -40,7 +40,7 @@ from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.objects.store import SHORT
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.values import MAX_USERS, Ref
+from fedbus.bus.schemas.values import MAX_USERS, ObjectName, Ref
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, load_dataset
 from fedbus.data.partition import partition
 from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples, encode_examples
@@ -96,9 +96,9 @@ class RunObjects(BaseModel):
 
     model_config = ConfigDict(extra="forbid")
 
-    dataset: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
-    artifacts: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
-    base_model: str = Field(pattern=r"^sha256-[0-9a-f]{64}$")
+    dataset: ObjectName
+    artifacts: ObjectName
+    base_model: ObjectName
     forked_from: ForkedFrom | None = Field(default=None, exclude_if=lambda origin: origin is None)
 
 

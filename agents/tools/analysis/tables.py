@@ -10,12 +10,12 @@ from datetime import datetime
 from types import NoneType
 from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND
 from fedbus.agents.core.views.metric import ACCURACY, metric_of
 from fedbus.agents.core.views.round import TaskView
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.tools.analysis.report import build_report
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import PackageMissingError, install_command, package
 

@@ -17,7 +17,7 @@ import typer
 from rich.markup import escape
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.connection import BrokerDiscovery
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, BrokerDiscovery
 from fedbus.agents.runtime.engines import choose
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
@@ -25,6 +25,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.connect import UPGRADE, check_server_version
 from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.server import check_port_free, find_nats_server
+from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT
 from fedbus.bus.errors import FedbusError, ServerTooOldError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.payload import OPERATOR
@@ -34,7 +35,7 @@ VERSION_S = 10
 """Seconds to wait until a program has printed its version."""
 BROKER_S = 2.0
 """Seconds to wait for the broker of ``NATS_URL``."""
-PORTS = {"dashboard": 8700, "broker": 4222}
+PORTS = {"dashboard": DEFAULT_GATEWAY_PORT, "broker": DEFAULT_BROKER_PORT}
 
 
 @dataclass(frozen=True)

@@ -22,12 +22,13 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, noun_for_examples
+from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import choice_note, is_clearly_worse
 from fedbus.agents.core.views.metric import ACCURACY, error_text, metric_in, metric_of
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import RunView
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.envelope import Stored
 
 SHOWN_REJECTIONS = 3

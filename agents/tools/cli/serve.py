@@ -14,7 +14,13 @@ import typer
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller.cache import adopt_store
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.connection import DEFAULT_STORE, InstanceInfo, misleading_variables, shared_connection
+from fedbus.agents.runtime.connection import (
+    DEFAULT_GATEWAY_PORT,
+    DEFAULT_STORE,
+    InstanceInfo,
+    misleading_variables,
+    shared_connection,
+)
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
@@ -26,7 +32,7 @@ from fedbus.agents.tools.system.client_mix import ClientMix, ClientMixError, par
 from fedbus.agents.tools.system.local_system import System, make_streams, metrics_host, running_system
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.broker.cluster import embedded_cluster, places
-from fedbus.bus.broker.settings import REPLICAS
+from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, REPLICAS
 from fedbus.bus.process.logs import configure, without_login
 from fedbus.bus.process.tasks import background
 
@@ -94,9 +100,9 @@ def given_clients(text: str) -> ClientMix:
 
 def up(
     store: Store = DEFAULT_STORE,
-    port: DashboardPort = 8700,
+    port: DashboardPort = DEFAULT_GATEWAY_PORT,
     host: DashboardHost = "127.0.0.1",
-    nats_port: NatsPort = 4222,
+    nats_port: NatsPort = DEFAULT_BROKER_PORT,
     clients: Clients = "none",
     threads: Threads = None,
     metrics_port: MetricsPort = None,
@@ -220,7 +226,7 @@ def _store_option(store: Path) -> str:
 
 def broker(
     store: Store = DEFAULT_STORE,
-    port: NatsPort = 4222,
+    port: NatsPort = DEFAULT_BROKER_PORT,
     cluster: Cluster = 1,
 ) -> None:
     """Run only the broker, a nats-server, until Ctrl-C. Start the agents with fedbus agent."""

@@ -14,7 +14,7 @@ from pydantic import TypeAdapter, ValidationError
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import SiteName
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.runtime.connection import DEFAULT_STORE, dashboard_url, shared_connection
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE, dashboard_url, shared_connection
 from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.runtime.run_control.site_setup import make_site
@@ -83,7 +83,7 @@ def up(
             help="Address of the hub, including the login. To print it, run fedbus env site at the hub.",
         ),
     ],
-    port: DashboardPort = 8700,
+    port: DashboardPort = DEFAULT_GATEWAY_PORT,
     host: DashboardHost = "127.0.0.1",
     clients: Clients = "none",
     threads: Threads = None,

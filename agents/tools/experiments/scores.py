@@ -17,7 +17,7 @@ from typing import Literal, NamedTuple, get_args
 from pydantic_core import from_json
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
-from fedbus.agents.core.schemas.run_config import REGRESSION, RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.metric import Metric, metric_of
 from fedbus.agents.core.views.user_results import NoUserResultsError
@@ -25,6 +25,7 @@ from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.tables import as_csv, results_table
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, complete
+from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.recording.lines import malformed, numbered_lines, parse_header, upgrade_event

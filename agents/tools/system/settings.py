@@ -7,6 +7,8 @@ from pathlib import Path
 from pydantic import Field
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
+from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT
+
 TRACE_EXTRA, TRACE_SENDER = "fedbus[otel]", "opentelemetry.exporter.otlp.proto.http.trace_exporter"
 """Requirement that installs OpenTelemetry, and its module that sends traces."""
 
@@ -23,7 +25,10 @@ class SystemSettings(BaseSettings):
         "is 10 MB",
     )
     broker_port: int = Field(
-        default=4222, ge=0, le=65_535, description="port of the broker, unless `--nats-port` is given; 0: a free port"
+        default=DEFAULT_BROKER_PORT,
+        ge=0,
+        le=65_535,
+        description="port of the broker, unless `--nats-port` is given; 0: a free port",
     )
     chromium: Path | None = Field(default=None, description="path of the browser for headless clients")
 

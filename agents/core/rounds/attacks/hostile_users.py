@@ -16,8 +16,9 @@ from numpy.typing import NDArray
 from fedbus.agents.core.rounds.user_selection import random_generator, select_users
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS, AttackSpec
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.krum import MAX_COMPARED
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import FedbusError
 
 TEXT = "text"

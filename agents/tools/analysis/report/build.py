@@ -11,10 +11,11 @@ from pydantic import Field
 from fedbus.agents.core.learning.scores import ConfusionCounts, EvaluationDetails
 from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, REGRESSION, Select
+from fedbus.agents.core.schemas.run_config import Select
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, UserSummary, summary_of
+from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.values import Frozen

@@ -11,7 +11,8 @@ from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.rounds.plan import PlanRound, task_spec
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings, with_defaults
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, LabellingSpec, RunConfig, Steps, TrainingSpec
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, Steps, TrainingSpec
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from tests.builders import BASE_REF, RUN, run_started
 
 

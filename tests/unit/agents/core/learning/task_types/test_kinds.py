@@ -13,11 +13,11 @@ from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.interfaces import Copies
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError, check_task_type, open_task_type, task_types
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
-from fedbus.agents.core.schemas.run_config import DEFAULT_KIND, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas.run_config import RunConfig, TrainingSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.artifacts.manifest import DEFAULT_KIND as KIND_OF_OLD_MANIFESTS
 from fedbus.artifacts.model_specs import ModelFacts
 from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import encode_examples

@@ -1,0 +1,11 @@
+"""Names of the task types that both the manifests of artifacts and the settings of runs treat specially.
+
+A task type decides what a model's inputs and outputs mean. All of them are in ``agents/core/learning/task_types``.
+"""
+
+from __future__ import annotations
+
+DEFAULT_KIND = "image-classification"
+"""Task type of a manifest or a run that names none."""
+REGRESSION = "regression"
+"""Task type of models that estimate a quantity."""
