@@ -18,7 +18,7 @@ from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.stream_setup import prepare_streams
 from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.errors import ConflictingEventError
-from fedbus.bus.interface import CaughtUp, Published, without_conflicts
+from fedbus.bus.interface import CaughtUp, Published, stored_events, without_conflicts
 from fedbus.bus.objects.gc import GarbageCollector
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
@@ -251,8 +251,7 @@ class Bus:
 
         If a broker lost an event together with its index, it does not list the subject, and the result lacks it.
         """
-        async with self.follow(filter, live=False) as items:
-            read = {event_subject(item.event.data) async for item in items if isinstance(item, Stored)}
+        read = {event_subject(stored.event.data) async for stored in stored_events(self, filter)}
         listed = (await stream_state(self.connection, EVENT_STREAM, filter)).subjects
         # Subjects of malformed messages were not read either, but the broker can return their messages.
         suspected = sorted(listed.keys() - read)

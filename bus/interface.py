@@ -1,7 +1,7 @@
 """The interface of the event bus that starts, labels, records and analyses runs.
 
 ``fedbus.bus.client.Bus`` implements it with a broker, and ``fedbus.bus.memory.bus.MemoryBus`` in the memory of one
-process. A contract test runs against both. The functions here are those that both need.
+process. A contract test runs against both. The functions here work with both.
 """
 
 from __future__ import annotations
@@ -13,12 +13,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from pydantic import BaseModel
+
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 DEFAULT_TYPE = "application/octet-stream"
+JSON_TYPE = "application/json"
 
 
 @dataclass(frozen=True)
@@ -145,6 +148,19 @@ class EventBus(Protocol):
         self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
     ) -> AbstractAsyncContextManager[AsyncIterator[Stored | CaughtUp]]:
         """Iterate over the events that match ``filter``: first those that exist, then ``CaughtUp``, then new ones."""
+
+
+async def stored_events(bus: EventBus, subjects: str | Sequence[str], *, after: int = 0) -> AsyncIterator[Stored]:
+    """Yield the events that are stored on these subjects now, in stream order, with a sequence above ``after``."""
+    async with bus.follow(subjects, after=after, live=False) as items:
+        async for item in items:
+            if isinstance(item, Stored):
+                yield item
+
+
+async def put_document(objects: Objects, document: BaseModel) -> Ref:
+    """Store a document as JSON."""
+    return await objects.put(document.model_dump_json().encode(), media_type=JSON_TYPE)
 
 
 def reference_to(digest: str, size: int, media_type: str) -> Ref:

@@ -16,6 +16,7 @@ import httpx
 from fedbus.agents.client.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.machine import cache_folder, uses_proxy
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
+from fedbus.bus.process.files import sha256_of
 from fedbus.bus.schemas.values import Ref
 
 READ_S = 30.0
@@ -143,7 +144,7 @@ class ClientObjects:
                     if attempt == ATTEMPTS:
                         raise GatewayUnreachableError(f"cannot fetch {ref.sha256}: {error!r}") from None
                     await asyncio.sleep(0.1 * 2**attempt)
-            digest = _digest(part) if ref.size <= INLINE_BYTES else await asyncio.to_thread(_digest, part)
+            digest = sha256_of(part) if ref.size <= INLINE_BYTES else await asyncio.to_thread(sha256_of, part)
             if digest != ref.sha256:
                 raise ObjectCorruptError(f"the gateway sent bytes with another digest than {ref.sha256}")
             os.replace(part, path)
@@ -175,8 +176,3 @@ def default_cache() -> Path:
 
 def _size(path: Path) -> int:
     return path.stat().st_size if path.exists() else 0
-
-
-def _digest(path: Path) -> str:
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()

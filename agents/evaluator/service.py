@@ -23,6 +23,7 @@ from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_r
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
+from fedbus.bus.interface import put_document
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.tasks import until
@@ -129,7 +130,7 @@ class Evaluator:
             updated = await scorer.scores(await self._parameters(model))
         crash_point("evaluator.evaluated")
         details = details_of(scorer.classes, base, updated)
-        ref = await self._bus.objects.put(details.model_dump_json().encode(), media_type="application/json")
+        ref = await put_document(self._bus.objects, details)
         return evaluation_of(started.run, number, model.sha256, base, updated, ref)
 
     async def _published_base_scores(self, run: str) -> ModelScores | None:

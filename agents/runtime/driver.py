@@ -31,7 +31,7 @@ from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
-from fedbus.bus.interface import DEFAULT_TYPE, Objects
+from fedbus.bus.interface import DEFAULT_TYPE, Objects, put_document
 from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
@@ -99,7 +99,7 @@ class Driver(ABC):
         Raises:
             ObjectMissingError, ObjectCorruptError: a subclass has found that the round's base model is lost.
         """
-        return await self.objects.put(spec.model_dump_json().encode(), media_type="application/json")
+        return await put_document(self.objects, spec)
 
     async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
         """Store a model or a server state."""

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass
 
 from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RunFinished, RunStarted
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of_type
@@ -69,11 +69,8 @@ async def find_start_position(bus: EventBus) -> StartPosition:
     return start_position_of((stored for stored in events if lost is None or stored.sequence < lost), checkpoint)
 
 
-async def run_boundaries(
+def run_boundaries(
     bus: EventBus, *, after: int = 0, types: Sequence[type[Payload]] = (RunStarted, RunFinished)
 ) -> AsyncIterator[Stored]:
     """Yield all stored events of these types with a stream sequence above ``after``, in stream order."""
-    async with bus.follow([events_of_type(payload.TYPE) for payload in types], after=after, live=False) as items:
-        async for item in items:
-            if isinstance(item, Stored):
-                yield item
+    return stored_events(bus, [events_of_type(payload.TYPE) for payload in types], after=after)

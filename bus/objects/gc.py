@@ -22,6 +22,7 @@ from collections.abc import Iterable
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import read_stored
 from fedbus.bus.errors import MalformedEventError, ObjectMissingError
+from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.objects.bucket import Entry
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
@@ -68,7 +69,7 @@ class GarbageCollector:
             if not _OWN_NAME.fullmatch(entry.meta.name):
                 continue
             ref = ref_of(entry.meta)
-            self._is_json[ref.sha256] = ref.media_type == "application/json"
+            self._is_json[ref.sha256] = ref.media_type == JSON_TYPE
             if (now - entry.stored_at).total_seconds() >= older_than_s:
                 old.append(entry)
         await self._mark_new_references()
@@ -109,7 +110,7 @@ class GarbageCollector:
     async def _is_document(self, digest: str) -> bool:
         if digest not in self._is_json:
             ref = await self._objects.info(f"sha256-{digest}")
-            return ref is not None and ref.media_type == "application/json"
+            return ref is not None and ref.media_type == JSON_TYPE
         return self._is_json[digest]
 
     async def _references_in(self, digest: str) -> list[str]:

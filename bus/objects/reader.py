@@ -10,13 +10,13 @@ import os
 import tempfile
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import IO, BinaryIO, TypeVar
-from uuid import uuid4
+from typing import IO, TypeVar
 
 from fedbus.bus.broker.topology import BUCKET
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta
+from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 SMALL = 4 << 20
@@ -161,14 +161,10 @@ class ObjectReader:
         Raises:
             ObjectMissingError, ObjectCorruptError, ObjectTimeoutError: as ``get``.
         """
-        temporary = path.with_name(f".{path.name}.{uuid4().hex}.tmp")
-        try:
-            with _create(temporary) as file:
-                await self._write(ref, file)
-                await asyncio.to_thread(os.fsync, file.fileno())
-            os.replace(temporary, path)
-        finally:
-            temporary.unlink(missing_ok=True)
+        with replacing(path, durable=False) as file:
+            await self._write(ref, file)
+            # Sync in a thread, because `replacing` would block the event loop.
+            await asyncio.to_thread(os.fsync, file.fileno())
 
     @contextlib.asynccontextmanager
     async def local(self, ref: Ref) -> AsyncIterator[bytes | memoryview]:
@@ -335,5 +331,3 @@ def ref_of(meta: Meta) -> Ref:
 
 
 # Opens the file in the calling thread. If another thread did and the caller was cancelled, the file would stay open.
-def _create(path: Path) -> BinaryIO:
-    return path.open("xb")

@@ -14,7 +14,7 @@ from pydantic import AwareDatetime, BaseModel, Field, ValidationError
 from pydantic_core import from_json
 
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
-from fedbus.bus.interface import CaughtUp, EventBus
+from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
@@ -130,7 +130,7 @@ async def record(
     """
     check_recording_name(path)
     check_recording_output(path)
-    events = await _events(bus, run)
+    events = [stored async for stored in stored_events(bus, events_of(run))]
     if not events:
         raise FedbusError(
             f"there is no run called {run!r}", hint="check its name; the dashboard lists the existing runs"
@@ -181,11 +181,6 @@ def load_recording(path: Path) -> Recording:
             f"it ends with {len(events)} of {header.events} events and {len(objects)} of {header.objects} objects",
         )
     return Recording(header.run, header.contents, events, objects, header.version)
-
-
-async def _events(bus: EventBus, run: str) -> list[Stored]:
-    async with bus.follow(events_of(run), live=False) as items:
-        return [item async for item in items if not isinstance(item, CaughtUp)]
 
 
 async def needed(bus: EventBus, events: list[Stored], include: Literal["replay", "all"]) -> AsyncIterator[Ref]:

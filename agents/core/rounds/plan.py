@@ -220,7 +220,7 @@ class RunState:
     def read_users(self, dataset: RunDataset) -> None:
         """Read the users from the run's dataset, without validating the run's settings."""
         self.users = tuple(user.user for user in dataset.users)
-        self.states.begin({user.user: user.state for user in dataset.users if user.state is not None})
+        self.states.begin(dataset.states)
 
     def fold(self, stored: Stored) -> None:
         """Apply one event of this run. Applying it twice changes nothing."""

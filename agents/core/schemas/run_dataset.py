@@ -90,6 +90,11 @@ class RunDataset(Frozen):
             raise ValueError(f"user {repeated[0]} is named more than once")
         return users
 
+    @property
+    def states(self) -> dict[str, Ref]:
+        """The states that users begin with, by user. Only the dataset of a forked run has any."""
+        return {user.user: user.state for user in self.users if user.state is not None}
+
 
 class SiteUsers(Frozen):
     """Content of ``site.json``. The hub's operator needs this file to start runs with the site's users."""

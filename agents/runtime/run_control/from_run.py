@@ -228,7 +228,7 @@ async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mappi
     """Return the states that users had after a round, by user."""
     dataset = await read_document(bus, started.dataset, RunDataset)
     states = UserStates(are_controls=started.config.strategy == SCAFFOLD)
-    states.begin({user.user: user.state for user in dataset.users if user.state is not None})
+    states.begin(dataset.states)
     event_types = (RoundPlanned, UpdateSubmitted, UpdateRejected, RoundClosed)
     types = [events_of_type(event.TYPE, started.run) for event in event_types]
     async with bus.follow(types, live=False) as items:

@@ -11,7 +11,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, Ru
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import metric_in
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
@@ -89,8 +89,7 @@ async def _run_names(bus: EventBus) -> list[str]:
 async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Sequence[Stored]:
     """Return the stored events of a run, in order: those of these types, or else all."""
     subjects = [events_of_type(event.TYPE, run) for event in types] or events_of(run)
-    async with bus.follow(subjects, live=False) as items:
-        return [item async for item in items if isinstance(item, Stored)]
+    return [stored async for stored in stored_events(bus, subjects)]
 
 
 async def end_of(bus: EventBus, run: str) -> RunFinished | None:

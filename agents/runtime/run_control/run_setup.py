@@ -36,7 +36,7 @@ from fedbus.agents.runtime.run_control.data_checks import (
 )
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.interface import EventBus, Objects
+from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
 from fedbus.bus.objects.store import SHORT
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
@@ -307,7 +307,7 @@ async def put_artifacts(bus: EventBus, manifest: ArtifactManifest, folder: Path)
     """Store the files of a model, and its manifest, whose reference it returns."""
     for file in manifest.files.values():
         await bus.objects.put_file(folder / file.path, file.media_type)
-    return await _put_json(bus.objects, manifest)
+    return await put_document(bus.objects, manifest)
 
 
 async def publish_start(
@@ -351,12 +351,12 @@ async def _put_dataset(bus: EventBus, read: ReadSources, partition: str) -> Ref:
             *read.at_sites,
         ),
         held_out=await bus.objects.put(encode_examples(held_out.examples, held_out.labels), media_type=MEDIA_TYPE),
-        truth=await bus.objects.put(json.dumps(truth).encode(), media_type="application/json"),
+        truth=await bus.objects.put(json.dumps(truth).encode(), media_type=JSON_TYPE),
         partition=partition,
         scaling=users.manifest.scaling,
         table=users.manifest.table,
     )
-    return await _put_json(bus.objects, dataset)
+    return await put_document(bus.objects, dataset)
 
 
 def user_name(index: int, users: int, *, prefix: str = "user") -> str:
@@ -390,7 +390,7 @@ async def with_states(
         return ref, dataset
     users = tuple(user.model_copy(update={"state": states.get(user.user)}) for user in dataset.users)
     changed = dataset.model_copy(update={"users": users})
-    return await _put_json(objects, changed), changed
+    return await put_document(objects, changed), changed
 
 
 async def _prepare_attack(bus: EventBus, config: RunConfig, dataset: Ref) -> dict[str, Any]:
@@ -418,7 +418,7 @@ async def _prepare_attack(bus: EventBus, config: RunConfig, dataset: Ref) -> dic
     if spec.kind == "label-flip":
         return {"dataset": dataset, "attackers": attackers, "classes": len(stored.classes)}
     if spec.kind == "backdoor":
-        dataset = await _put_json(bus.objects, await _with_backdoor(bus, config, spec, stored, attackers))
+        dataset = await put_document(bus.objects, await _with_backdoor(bus, config, spec, stored, attackers))
     return {"dataset": dataset, "attackers": attackers}
 
 
@@ -427,7 +427,7 @@ async def _without_backdoor(bus: EventBus, ref: Ref, dataset: RunDataset) -> Ref
     if dataset.backdoor is None:
         return ref
     users = tuple(user.model_copy(update={"shard": user.clean or user.shard, "clean": None}) for user in dataset.users)
-    return await _put_json(bus.objects, dataset.model_copy(update={"users": users, "backdoor": None}))
+    return await put_document(bus.objects, dataset.model_copy(update={"users": users, "backdoor": None}))
 
 
 async def _with_backdoor(
@@ -456,7 +456,3 @@ async def _with_backdoor(
 
     users |= {patched.user: patched for patched in await _in_parallel(patch, attackers)}
     return dataset.model_copy(update={"users": tuple(users.values()), "backdoor": spec.target})
-
-
-async def _put_json(objects: Objects, document: BaseModel) -> Ref:
-    return await objects.put(document.model_dump_json().encode(), media_type="application/json")

@@ -37,7 +37,7 @@ from fedbus.agents.core.views.user_results import (
     results_of,
     user_results,
 )
-from fedbus.agents.runtime.run_control.run_setup import RunObjects
+from fedbus.agents.runtime.run_control.run_file import objects_of
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
 from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, RunData, TrainedUpdate, Vector, failed
 from fedbus.agents.tools.simulation.workers import Elastic
@@ -102,10 +102,7 @@ async def measure_users(
     )
     with temporary_folder("users") as folder:
         started = users.started
-        sources = RunObjects(
-            dataset=started.dataset.name, artifacts=started.artifacts.name, base_model=started.base_model.name
-        )
-        copies = await copy_sources(bus, sources, folder)
+        copies = await copy_sources(bus, objects_of(started), folder)
         run_data = RunData(
             started.config.kind,
             await read_document(bus, started.dataset, RunDataset),
@@ -277,7 +274,7 @@ async def _personal_models(
     """Return the newest personal model of each user who has one. In a forked run, it can be from the original run."""
     dataset = await read_document(bus, users.started.dataset, RunDataset)
     states = UserStates()
-    states.begin({user.user: user.state for user in dataset.users if user.state is not None})
+    states.begin(dataset.states)
     for stored in events:
         states.fold(stored)
     found = {user: ref for user in users.labels if (ref := states.of(user)) is not None}

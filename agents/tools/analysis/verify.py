@@ -34,7 +34,7 @@ from fedbus.agents.tools.analysis.replay.rounds import LOST, AggregatorReplay, D
 from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import Objects
+from fedbus.bus.interface import Objects, stored_events
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored
@@ -130,8 +130,7 @@ async def verify_runs(bus: Bus, runs: Sequence[str]) -> dict[str, Verification]:
     """Verify several runs like ``verify_run``, but read the stream only once."""
     # Take the stream's length from the broker and not from dead letters, whose sequence numbers can be forged.
     last = await bus.last_sequence()
-    async with bus.follow(EVENTS, live=False) as items:
-        stream = [item async for item in items if isinstance(item, Stored)]
+    stream = [stored async for stored in stored_events(bus, EVENTS)]
     # The reader skips malformed messages. These are dead letters and not gaps.
     dead = await bus.dead_letters()
     gaps = check_sequence([stored.sequence for stored in stream] + [letter.sequence for letter in dead], 1, last)

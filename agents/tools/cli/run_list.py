@@ -30,6 +30,7 @@ from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.bus.errors import NoStreamsError
+from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 
@@ -205,16 +206,11 @@ async def _summaries(run: str) -> list[ListedRun]:
     async with connected("cli") as bus:
         if run != "*":
             await find_run(bus, run)
-
-        async def read(subjects: list[str]) -> None:
-            async with bus.follow(subjects, live=False) as items:
-                async for item in items:
-                    if isinstance(item, Stored):
-                        update_summaries(summaries, item)
-
-        await read([events_of_type(event.TYPE, run) for event in SUMMARISED])
+        async for stored in stored_events(bus, [events_of_type(event.TYPE, run) for event in SUMMARISED]):
+            update_summaries(summaries, stored)
         for name in [name for name, summary in summaries.items() if summary.finished is None]:
-            await read([events_of_type(event.TYPE, name) for event in BEFORE_TRAINING])
+            async for stored in stored_events(bus, [events_of_type(event.TYPE, name) for event in BEFORE_TRAINING]):
+                update_summaries(summaries, stored)
     return list(summaries.values())
 
 

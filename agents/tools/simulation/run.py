@@ -43,7 +43,7 @@ from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals
 from fedbus.agents.tools.simulation.learner import RoundInputs, Vector
 from fedbus.agents.tools.simulation.workers import Elastic
-from fedbus.bus.interface import DEFAULT_TYPE, reference_to
+from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored
@@ -372,7 +372,7 @@ class _Evaluations:
         assert scores is not None, "the base model is evaluated first"
         base = self._base = self._base or scores
         details = details_of(self._classes, base, scores)
-        ref = self._objects.add(details.model_dump_json().encode(), "application/json")
+        ref = self._objects.add(details.model_dump_json().encode(), JSON_TYPE)
         evaluated = evaluation_of(self._started.run, number, model.sha256, base, scores, ref)
         self._contenders = contenders_with(evaluated, self._contenders)
         if not self._keeps_models:

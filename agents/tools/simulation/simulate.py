@@ -39,6 +39,7 @@ from fedbus.agents.tools.simulation.run import Restart, SimulatedRun
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
@@ -239,7 +240,7 @@ async def _start_population(
         held_out=await bus.objects.put(encode_examples(held_out.examples, held_out.labels), media_type=MEDIA_TYPE),
     )
     stored = StoredSources(
-        dataset=await bus.objects.put(dataset.model_dump_json().encode(), media_type="application/json"),
+        dataset=await put_document(bus.objects, dataset),
         artifacts=await put_artifacts(bus, manifest, sources.artifacts),
         base_model=manifest.files[TRAINABLE].ref,
         partition=None,

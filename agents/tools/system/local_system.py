@@ -15,6 +15,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from fedbus.agents.runtime.connection import GATEWAY_FILE, InstanceInfo
+from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.settings import MetricsSettings, check_environment
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import MOST_TABS, browser_clients
@@ -398,10 +399,11 @@ def cache_environment(store: Path) -> dict[str, str]:
 
     The home of a service account often does not exist or belongs to root.
     """
-    # `Path.expanduser` raises an error if the account has no home.
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))
-    # Before Python 3.14, `Path.exists` raises an error if this account may not enter a parent folder.
-    nearest = next((folder for folder in (cache, *cache.parents) if os.path.exists(folder)), cache)
-    if cache.is_absolute() and os.access(nearest, os.W_OK | os.X_OK):
-        return {}
+    # `cache_folder` raises RuntimeError if the account has no home.
+    with contextlib.suppress(RuntimeError):
+        cache = cache_folder().parent
+        # Before Python 3.14, `Path.exists` raises an error if this account may not enter a parent folder.
+        nearest = next((folder for folder in (cache, *cache.parents) if os.path.exists(folder)), cache)
+        if cache.is_absolute() and os.access(nearest, os.W_OK | os.X_OK):
+            return {}
     return {"XDG_CACHE_HOME": str((store / "cache").absolute())}

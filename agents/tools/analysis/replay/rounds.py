@@ -39,7 +39,7 @@ from fedbus.agents.runtime.driver import Driver, without_waiting
 from fedbus.agents.tools.analysis.replay.outcome import Objects, Replay, find_object
 from fedbus.bus import interface
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
-from fedbus.bus.interface import reference_to
+from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
@@ -90,7 +90,7 @@ class DryRun(Driver):
     async def store_spec(self, spec: TaskSpec) -> Ref:
         """Keep the settings in ``spec``, and return the reference that they would have."""
         self.spec = spec
-        return _reference(memoryview(spec.model_dump_json().encode()), "application/json")
+        return _reference(memoryview(spec.model_dump_json().encode()), JSON_TYPE)
 
     async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
         """Return the reference that a model or a server state would have."""
