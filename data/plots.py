@@ -11,6 +11,8 @@ import numpy as np
 from numpy.typing import NDArray
 from rich.table import Table
 
+from fedbus.data.wording import short
+
 MAX_COLUMNS = 20
 """Maximum number of classes, and of users in an image, whose names are shown.
 
@@ -24,8 +26,7 @@ def drawable(text: str, longest: int = 200) -> str:
     Control characters would make an SVG file invalid, and dollar signs would begin a formula.
     """
     plain = "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in " ".join(text.split()))
-    cut = plain if len(plain) <= longest else plain[: longest - 1] + "…"
-    return cut.replace("$", r"\$")
+    return short(plain, longest).replace("$", r"\$")
 
 
 @contextlib.contextmanager

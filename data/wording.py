@@ -31,9 +31,14 @@ def some_of(names: Sequence[str], shown: int = 5) -> str:
     return ", ".join(map(printable, names[:shown])) + (f" and {more} more" if more > 0 else "")
 
 
-def short(text: str) -> str:
-    """Return the beginning of a text for a message."""
-    return text if len(text) <= SHOWN else f"{text[: SHOWN - 1]}…"
+def first_of(names: Sequence[str], shown: int, separator: str = ", ") -> str:
+    """Return the first names as a list that does not count the others, such as "a, b, …"."""
+    return separator.join([*names[:shown], "…"] if len(names) > shown else names)
+
+
+def short(text: str, longest: int = SHOWN) -> str:
+    """Return the beginning of a text for a message, with at most `longest` characters."""
+    return text if len(text) <= longest else f"{text[: longest - 1]}…"
 
 
 def quoted(cell: Any) -> str:

@@ -17,6 +17,7 @@ from fedbus.artifacts.building.outputs import OutputForm, output_form
 from fedbus.artifacts.errors import TrainModeError
 from fedbus.artifacts.manifest import FOLDED
 from fedbus.artifacts.options import LORA_SCALE, TrainMode
+from fedbus.data.wording import first_of
 
 _LEVELS = f"{FOLDED}levels"
 _LAST_LAYERS = ("head", "head-weight", "last", "lora")
@@ -170,7 +171,7 @@ def _trained_names(model: torch.nn.Module, mode: TrainMode, used: Sequence[str] 
     trained = {name for name in selected if model.get_parameter(name).requires_grad}
     if not trained and mode.kind != "lora":
         raise TrainModeError(
-            f"{mode} trains only parameters that the model freezes ({_first_of(sorted(selected))})",
+            f"{mode} trains only parameters that the model freezes ({first_of(sorted(selected), 3)})",
             hint="train other parameters, or call requires_grad_(True) on them",
         )
     return trained
@@ -195,7 +196,7 @@ def _selected_names(model: torch.nn.Module, mode: TrainMode, used: Sequence[str]
             matching = {name for name in names if fnmatchcase(name, mode.names)}
             if not matching:
                 raise TrainModeError(
-                    f"no parameter name matches {mode.names!r}", hint=f"the model has {_first_of(names)}"
+                    f"no parameter name matches {mode.names!r}", hint=f"the model has {first_of(names, 3)}"
                 )
             return matching
         case "full":
@@ -283,10 +284,6 @@ def _owner(name: str) -> str:
 
 def _parameter_count(module: torch.nn.Module) -> int:
     return sum(parameter.numel() for parameter in module.parameters())
-
-
-def _first_of(names: Sequence[str]) -> str:
-    return ", ".join([*names[:3], *(["…"] if len(names) > 3 else [])])
 
 
 def order_of_use(model: torch.nn.Module, example: torch.Tensor) -> list[str]:

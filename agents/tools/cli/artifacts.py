@@ -28,6 +28,7 @@ from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested, missing_package
 from fedbus.data.class_names import as_given, read_class_names
 from fedbus.data.dataset import load_dataset
+from fedbus.data.wording import first_of
 
 if TYPE_CHECKING:
     from fedbus.artifacts.building.build import Buildable
@@ -229,7 +230,7 @@ def _print(manifest: ArtifactManifest, directory: Path) -> None:
     if shared := [
         name for name, original in zip(model.classes, as_given(model.classes), strict=True) if name != original
     ]:
-        rows["renamed"] = f"{', '.join(shared[:6])}{', …' if len(shared) > 6 else ''}: classes with the same name"
+        rows["renamed"] = f"{first_of(shared, 6)}: classes with the same name"
     for name, value in rows.items():
         table.add_row(name, value)
     for role, file in manifest.files.items():
@@ -266,8 +267,7 @@ def _batch_norms(manifest: ArtifactManifest) -> str:
 def _labels_row(model: ModelFacts) -> dict[str, str]:
     if quantity_in(model):
         return {"estimates": f"a quantity, in the training data from {model.classes[0]} to {model.classes[-1]}"}
-    more = ", …" if len(model.classes) > 5 else ""
-    return {"classes": f"{len(model.classes)}: {', '.join(model.classes[:5])}{more}"}
+    return {"classes": f"{len(model.classes)}: {first_of(model.classes, 5)}"}
 
 
 def _reduced(manifest: ArtifactManifest) -> dict[str, str]:

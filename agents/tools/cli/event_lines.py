@@ -30,6 +30,7 @@ from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.data.wording import first_of
 
 SHOWN_REJECTIONS = 3
 """Rejections of a round that get their own line. A faulty client could cause many, so the round's line counts them."""
@@ -108,9 +109,8 @@ def attack_text(started: RunStarted) -> str:
     """Return a clause with the run's attack and the first hostile users, or an empty string."""
     if started.config.attack is None:
         return ""
-    more = ", …" if len(started.attackers) > SHOWN_ATTACKERS else ""
-    names = ", ".join(started.attackers[:SHOWN_ATTACKERS])
-    return f"{started.config.attack.kind} by {number_of(len(started.attackers), 'hostile users')}: {names}{more}"
+    names = first_of(started.attackers, SHOWN_ATTACKERS)
+    return f"{started.config.attack.kind} by {number_of(len(started.attackers), 'hostile users')}: {names}"
 
 
 def marked_user(view: RunView, user: str) -> str:

@@ -18,6 +18,7 @@ from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.state_file import read_state
 from fedbus.agents.tools.experiments.sweep_file import label_of, merged, plan_runs, settings_in
 from fedbus.bus.recording.files import is_recording_name
+from fedbus.data.wording import first_of
 
 RUNS = "runs"
 """Folder with the recordings, in that of a sweep or a comparison."""
@@ -181,7 +182,7 @@ def _named(names: Sequence[str], wanted: str, path: Path) -> int:
     ]
     if len(found) == 1:
         return found[0]
-    shown = "; ".join(names[:10]) + ("; …" if len(names) > 10 else "")
+    shown = first_of(names, 10, "; ")
     problem = "has several entries" if not wanted else f"has {len(found) or 'no'} entries {wanted!r}"
     raise RunFileError(f"{path} {problem}", hint=f"write {path}:NAME with one of: {shown}")
 
@@ -224,5 +225,5 @@ def seeds_to_compare(
 
 def _listed(seeds: Collection[int]) -> str:
     """Return seeds as text, such as "seed 0" or "seeds 0, 1, 2"."""
-    shown = ", ".join(map(str, sorted(seeds)[:_SHOWN_SEEDS])) + (", …" if len(seeds) > _SHOWN_SEEDS else "")
+    shown = first_of([str(seed) for seed in sorted(seeds)], _SHOWN_SEEDS)
     return f"seed{'s' if len(seeds) > 1 else ''} {shown}"

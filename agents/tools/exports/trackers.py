@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from fedbus.agents.runtime.machine import is_this_machine
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped, without_login
+from fedbus.data.wording import short
 
 MAX_ERROR_TEXT = 200
 """Maximum characters of a library's error text. It begins with the cause. A page of HTML or SQL may follow."""
@@ -55,7 +56,7 @@ def one_line(error: BaseException) -> str:
     for secret in filter(None, map(os.environ.get, SECRETS)):
         text = text.replace(secret, "***")
     text = escaped(_ASSIGNED.sub(r"\1***", without_login(text)))
-    return text if len(text) <= MAX_ERROR_TEXT else f"{text[: MAX_ERROR_TEXT - 1]}…"
+    return short(text, MAX_ERROR_TEXT)
 
 
 @contextlib.contextmanager
