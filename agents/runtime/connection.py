@@ -200,12 +200,12 @@ class BrokerDiscovery:
         return instance.env(self._role)
 
 
-def use_running_fedbus(store: Path = DEFAULT_STORE, *, role: str = OPERATOR) -> Callable[[], BusSettings]:
+def use_running_fedbus(*, role: str = OPERATOR) -> Callable[[], BusSettings]:
     """Set this process's environment variables to the instance of this folder, unless they name another one.
 
     Return a function that reads the broker's address and login again, because they can change while this process runs.
     """
-    discovery = BrokerDiscovery(role, store)
+    discovery = BrokerDiscovery(role, DEFAULT_STORE)
     discovery.load_settings()
     return discovery.load_settings
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from copy import copy
 from math import prod
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -81,13 +80,6 @@ class ManyUsersEngine:
         """The trained tensors of all users, each [users, values]."""
         self._state: Floats | None = None
         self._steps = np.zeros(0, np.int64)
-
-    def twin(self) -> ManyUsersEngine:
-        """Return an engine for another thread. Both share the open model, but no parameters."""
-        other = copy(self)
-        other._single = copy(self._single)
-        other.features, other.predict = other._single.features, other._single.predict
-        return other
 
     def most_users(self, batch: int) -> int:
         """Return how many users can be trained at once, with batches of this size. At least 1.

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import (
@@ -59,16 +58,13 @@ class Successor:
         return f"{model} of {self.run}{score}"
 
 
-async def successor_of(
-    bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Settings, *, folder: Path = Path()
-) -> Successor:
+async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Settings) -> Successor:
     """Return the settings and sources of a run that starts from a model of another run.
 
     Args:
         started: start event of the other run, which may still be running.
         choice: the round whose model to use: its number, ``best``, or ``None`` for the newest.
         changes: settings that differ from the other run's, structured like a run file. ``sources`` names new data.
-        folder: start of relative paths in ``sources``.
 
     Raises:
         ModelUnknownError: the other run has no such model.
@@ -85,7 +81,7 @@ async def successor_of(
     _check_changes(started, changes, has_data=has_data)
     if not has_data:
         changes["objects"] = objects_of(started).model_dump() | {"base_model": model.name}
-    file = run_of_choices(changes, folder, earlier=started.config)
+    file = run_of_choices(changes, earlier=started.config)
     if not has_data:
         await check_held_back(bus, started, model, file.config)
     if has_data and isinstance(file.sources, RunSources):

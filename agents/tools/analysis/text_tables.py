@@ -50,9 +50,9 @@ def ruled_table(
     return _filled(Table(**{"box": box.SIMPLE_HEAD, "show_edge": False, **options}), headings, rows, sides)
 
 
-def plain_table(headings: Sequence[str], rows: Iterable[Sequence[Any]] = (), sides: str = "<", **options: Any) -> Table:
-    """Return a list for the terminal, in which long texts wrap. The arguments are those of ``ruled_table``."""
-    return _filled(Table(box=None, pad_edge=False, header_style="dim", **options), headings, rows, sides, "fold")
+def plain_table(headings: Sequence[str], sides: str = "<", **options: Any) -> Table:
+    """Return an empty list for the terminal, in which long texts wrap. The arguments are as for ``ruled_table``."""
+    return _filled(Table(box=None, pad_edge=False, header_style="dim", **options), headings, (), sides, "fold")
 
 
 def _filled(

@@ -317,14 +317,12 @@ class ExperimentProgress:
 
     Attributes:
         runs: all runs. Those with the same digest are simulated once.
-        reused: the number of runs that an earlier experiment had simulated.
         scores: the scores of the finished runs, by digest.
         problems: why runs failed, by digest.
     """
 
     runs: Sequence[PlannedRun]
     running: dict[str, RunAdvanced] = field(default_factory=dict)
-    reused: int = 0
     scores: dict[str, RunScores] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
     _done: float = 0.0
@@ -361,9 +359,8 @@ class ExperimentProgress:
             case RunDone():
                 work = _work_of(step.run)
                 self._left -= work
-                if self.running.pop(digest, None) is None:
-                    self.reused += 1
-                else:
+                # A run that never began is from an earlier experiment, and took no time in this one.
+                if self.running.pop(digest, None) is not None:
                     self._done += work
                 if step.scores is None:
                     self.problems[digest] = step.problem

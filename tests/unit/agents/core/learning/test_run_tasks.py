@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -107,18 +106,6 @@ def test_users_trained_together_get_the_updates_and_metrics_of_users_trained_alo
         assert result.metrics.losses == pytest.approx(alone.metrics.losses, rel=1e-4)
         left_out = {"losses", "loss_first", "loss_last", "predict_s", "train_s"}
         assert result.metrics.model_dump(exclude=left_out) == alone.metrics.model_dump(exclude=left_out)
-
-
-def test_two_threads_train_with_one_open_model() -> None:
-    manifest = load_manifest(DEFAULT_DIRECTORY)
-    kind, tasks = open_task_type(manifest.kind, manifest.model), tasks_for(manifest, DEFAULT_DIRECTORY, 4)
-    engine = ManyUsersEngine(manifest, artifact_paths(manifest, DEFAULT_DIRECTORY))
-    halves, clock = (tasks[:2], tasks[2:]), itertools.count().__next__
-    expected = [run_tasks(half, kind, engine, clock) for half in halves]
-    with ThreadPoolExecutor(2) as threads:
-        results = threads.map(lambda half, own: run_tasks(half, kind, own, clock), halves, (engine, engine.twin()))
-        for half, alone in zip(results, expected, strict=True):
-            assert [result.delta.tolist() for result in half] == [result.delta.tolist() for result in alone]
 
 
 def test_users_are_trained_one_by_one_if_onnxruntime_rejects_the_faster_step(

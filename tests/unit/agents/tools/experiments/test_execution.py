@@ -139,7 +139,7 @@ def test_progress_counts_runs_and_estimates_the_time_left():
     progress.apply(RunDone(runs[0], None, "no memory", 10))
     assert progress.remaining_s(10) == pytest.approx(30)
     assert progress.problems == {runs[0].digest: "no memory"}
-    assert (progress.ended, progress.reused) == (1, 0)
+    assert progress.ended == 1
 
 
 def test_free_workers_are_divided_between_the_runs_that_can_begin():
