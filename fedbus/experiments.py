@@ -245,7 +245,7 @@ def compare(
     planned = comparisons.plan_comparison(
         methods, options, seeds=seeds, first_seed=first, measure=metric, report=watch or _ignore
     )
-    progress = simulated_runs(planned.runs, out, workers, watch)
+    progress = simulated_runs(planned.runs, out, workers, watch, planned.earlier_folders)
     result = replace(planned, scores=progress.scores, detect=detect)
     if not result.pairs:
         raise RunFailedError("; a run failed: ".join([result.why_no_pairs, *progress.problems.values()][:2]))
@@ -291,18 +291,22 @@ def cross_validate(
 
 
 def simulated_runs(
-    runs: Sequence[PlannedRun], out: str | os.PathLike[str] | None, workers: int | None, watch: Watch | None
+    runs: Sequence[PlannedRun],
+    out: str | os.PathLike[str] | None,
+    workers: int | None,
+    watch: Watch | None,
+    earlier: Sequence[Path] = (),
 ) -> ExperimentProgress:
-    """Simulate the runs, and return their scores and problems.
+    """Simulate the runs, and return their scores and problems. Recordings in ``out`` or ``earlier`` are reused.
 
     Raises:
         RunFailedError: all of them failed.
     """
     if out is None:
         with temporary_folder("experiment") as folder:
-            return simulated_runs(runs, folder, workers, watch)
+            return simulated_runs(runs, folder, workers, watch, earlier)
     progress = ExperimentProgress(runs)
-    for step in simulate_runs(runs, RunRecordings(Path(out) / RUNS), workers):
+    for step in simulate_runs(runs, RunRecordings(Path(out) / RUNS, *earlier), workers):
         progress.apply(step)
         if watch is not None and isinstance(step, RunDone):
             watch(progress.line(step))

@@ -70,10 +70,9 @@ def compare(
     planned = plan_comparison(
         (first, second), given, seeds=seeds, first_seed=first_seed, measure=wanted, report=print_progress
     )
-    sides = planned.first, planned.second
-    for letter, side in zip("AB", sides, strict=True):
+    for letter, side in (("A", planned.first), ("B", planned.second)):
         console.print(f"{letter}: {side.name}", soft_wrap=True)
-    recordings = RunRecordings(out / RUNS, *(side.earlier for side in sides if side.earlier))
+    recordings = RunRecordings(out / RUNS, *planned.earlier_folders)
     state, interrupted = simulate_and_show(
         planned.runs, recordings, workers, lambda state: _so_far(replace(planned, scores=state.scores))
     )

@@ -57,6 +57,11 @@ class Comparison:
     detect: float | None = None
 
     @property
+    def earlier_folders(self) -> list[Path]:
+        """The folders of earlier sweeps that may have recordings of the runs."""
+        return [side.earlier for side in (self.first, self.second) if side.earlier]
+
+    @property
     def runs(self) -> list[PlannedRun]:
         """The runs to simulate. Both methods take turns, so that an early end leaves complete pairs."""
         both = itertools.zip_longest(self.first.runs, self.second.runs)
