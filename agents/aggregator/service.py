@@ -1,15 +1,18 @@
-"""The aggregator agent: adds a round's updates, closes the round and publishes its model."""
+"""The aggregator agent: adds a round's updates, closes the round and publishes its model.
+
+It reads the updates from the object store in batches, and reads the next batch while it adds one.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from datetime import datetime
 from weakref import WeakSet
 
 from fedbus.agents.aggregator.distributed_aggregation import DistributedAggregation, OnBatch
-from fedbus.agents.aggregator.update_fetcher import fetch_in_order
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
 from fedbus.agents.core.schemas.events import (
@@ -24,17 +27,25 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
 )
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
-from fedbus.agents.runtime.driver import FetchedUpdate
+from fedbus.agents.runtime.driver import FetchedUpdate, fetch_update
 from fedbus.agents.runtime.event_loop import LiveAgent
 from fedbus.agents.runtime.metric_values import MetricValue, RoundStatus, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.objects.store import SHORT, ObjectStore
+from fedbus.bus.process.batches import in_batches
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import background
+from fedbus.bus.process.tasks import background, gather_or_cancel
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 
+MAX_BATCH_UPDATES = 128
+"""Most updates in a batch. Small updates of a batch are read together, which is faster than one by one."""
+MAX_BATCH_BYTES = 8 << 20
+"""Most bytes in a batch of several updates, which limits their memory. A larger update is a batch of its own."""
+_BATCHES_AHEAD = 2
+"""Batches in memory or on disk at a time: one is added while the next is read."""
 log = logging.getLogger(__name__)
 
 
@@ -252,3 +263,54 @@ class _ProgressListener:
 async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the aggregator until ``stop`` is set."""
     await Aggregator(bus).serve_until(stop)
+
+
+def batches(updates: Sequence[PendingUpdate]) -> Iterator[list[PendingUpdate]]:
+    """Split the updates, in their order, into batches that are read at once."""
+    return in_batches(
+        updates, lambda pending: pending.update.update.size, most=MAX_BATCH_UPDATES, most_bytes=MAX_BATCH_BYTES
+    )
+
+
+async def fetch_in_order(
+    objects: ObjectStore,
+    updates: Sequence[PendingUpdate],
+    process: Callable[[Sequence[FetchedUpdate]], Awaitable[bool]],
+) -> None:
+    """Call ``process`` with one batch after the other until it returns False.
+
+    The bytes of a batch are available only during its call.
+
+    Raises:
+        ObjectTimeoutError, BrokerUnavailableError: the broker does not answer.
+        any error of ``process``.
+    """
+    slots, ended = asyncio.Semaphore(_BATCHES_AHEAD), False
+
+    async def handle(batch: Sequence[PendingUpdate], previous: asyncio.Event, done: asyncio.Event) -> None:
+        nonlocal ended
+        async with slots:
+            if not ended:
+                async with _fetched(objects, batch) as fetched:
+                    await previous.wait()
+                    ended = ended or not await process(fetched)
+            done.set()
+
+    turns = [asyncio.Event()]
+    turns[0].set()
+    handlers = []
+    for batch in batches(updates):
+        turns.append(asyncio.Event())
+        handlers.append(handle(batch, *turns[-2:]))
+    await gather_or_cancel(handlers)
+
+
+@contextlib.asynccontextmanager
+async def _fetched(objects: ObjectStore, batch: Sequence[PendingUpdate]) -> AsyncIterator[Sequence[FetchedUpdate]]:
+    refs = [pending.update.update for pending in batch]
+    if all(ref.size <= SHORT for ref in refs):
+        # The object store can read many objects of at most SHORT bytes with few requests.
+        yield [FetchedUpdate(*pair) for pair in zip(batch, await objects.get_all(refs), strict=True)]
+        return
+    async with contextlib.AsyncExitStack() as files:
+        yield await gather_or_cancel(fetch_update(objects, pending, files) for pending in batch)

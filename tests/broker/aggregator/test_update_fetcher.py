@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from fedbus.agents.aggregator.update_fetcher import (
+from fedbus.agents.aggregator.service import (
     MAX_BATCH_BYTES,
     MAX_BATCH_UPDATES,
     batches,
