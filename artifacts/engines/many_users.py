@@ -208,9 +208,7 @@ class ManyUsersEngine:
         A model that ignores examples without a target can take a smaller last batch in the session of the others.
         """
         size = len(features)
-        # A copy, because a twin in another thread may open a session.
-        sessions = tuple(self._sessions)
-        larger = [opened for opened, many in sessions if many == (len(self._steps) > 1) and opened > size]
+        larger = [opened for opened, many in self._sessions if many == (len(self._steps) > 1) and opened > size]
         if not larger:
             return size
         if self._ignores_padding is None:

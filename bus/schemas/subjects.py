@@ -38,15 +38,6 @@ _MIN_TOKENS = 4
 """Number of tokens in the shortest event subject: ``ev.<run>.<noun>.<verb>``."""
 
 
-@dataclass(frozen=True)
-class EventSubject:
-    """The parts of an event's subject. ``rest`` holds the tokens after the event type."""
-
-    run: str
-    type: str
-    rest: tuple[str, ...]
-
-
 @functools.cache
 def address(message: type[BusMessage]) -> str:
     """Return the subject of a message class, with a field name in braces for each variable token."""
@@ -72,26 +63,6 @@ def filter_of(message: type[BusMessage], **tokens: str) -> str:
     while parts[fixed - 1] == "*":
         fixed -= 1
     return ".".join(parts[:fixed] + [">"] * (fixed < len(parts)))
-
-
-def parse_event_subject(subject: str) -> EventSubject:
-    """Split the subject of an event into its parts.
-
-    Raises:
-        MalformedSubjectError: it is not the subject of a declared event type.
-        NoWordsError: this process has not declared any messages.
-    """
-    tokens = subject.split(".")
-    if len(tokens) < _MIN_TOKENS or tokens[0] != "ev" or not all(NAME_PATTERN.fullmatch(token) for token in tokens):
-        raise MalformedSubjectError(f"{subject!r} is not ev.<run>.<noun>.<verb>…")
-    parts = EventSubject(tokens[1], f"{tokens[2]}.{tokens[3]}", tuple(tokens[4:]))
-    try:
-        payload = payload_of(parts.type)
-    except MalformedEventError as error:
-        raise MalformedSubjectError(f"{subject!r}: {error.message}") from None
-    if len(parts.rest) != len(_tokens_after_type(payload)):
-        raise MalformedSubjectError(f"{subject!r} is not {address(payload)}")
-    return parts
 
 
 def events_of(run: str) -> str:

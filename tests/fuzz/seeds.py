@@ -118,11 +118,6 @@ def events() -> list[bytes]:
     return [new_event(payload, source="seed").to_json() for payload in payloads()]
 
 
-def subjects() -> list[bytes]:
-    """Return subjects of stored events."""
-    return [b"ev.run.run.started", b"ev.run.task.assigned.1.u1", b"ev.run.update.rejected.1.u1.a-1"]
-
-
 def client_messages() -> list[bytes]:
     """Return every message that clients send."""
     return _messages(

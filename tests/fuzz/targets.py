@@ -46,7 +46,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.envelope import new_event, parse_event
-from fedbus.bus.schemas.subjects import event_subject, parse_event_subject
+from fedbus.bus.schemas.subjects import event_subject, valid_token
 from fedbus.data.class_names import read_class_names
 from fedbus.data.dataset import load_dataset
 from fedbus.data.formats.mnist import read_idx
@@ -98,17 +98,12 @@ def _event(data: bytes) -> None:
     subject = event_subject(event.data)
     answer = new_event(event.data, source="fuzz", cause=event)
     try:
-        assert parse_event_subject(subject).run == event.data.run
+        assert subject.split(".")[:4] == ["ev", event.data.run, *event.data.TYPE.split(".")]
+        assert all(map(valid_token, subject.split(".")))
         assert parse_event(event.to_json()) == event
         assert parse_event(answer.to_json()) == answer
     except FedbusError as error:
         raise AssertionError(f"an accepted event is rejected after a round trip: {error}") from error
-
-
-def _subject(data: bytes) -> None:
-    text = _text(data)
-    parsed = parse_event_subject(text)
-    assert ".".join(("ev", parsed.run, parsed.type, *parsed.rest)) == text
 
 
 def _client_message(data: bytes) -> None:
@@ -321,7 +316,6 @@ TARGETS = {
     target.name: target
     for target in (
         Target("event", _event, seeds.events, 3.0),
-        Target("subject", _subject, seeds.subjects),
         Target("client-message", _client_message, seeds.client_messages, 3.0),
         Target("server-message", _server_message, seeds.server_messages),
         Target("chunk", _chunk, seeds.chunks),

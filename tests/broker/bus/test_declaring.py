@@ -10,12 +10,12 @@ import pytest
 from fedbus.bus.broker.permissions import may_publish, new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus, CaughtUp
-from fedbus.bus.errors import FedbusError, MalformedEventError, MalformedSubjectError, PermissionDeniedError
+from fedbus.bus.errors import FedbusError, MalformedEventError, PermissionDeniedError
 from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.envelope import new_event, parse_event
 from fedbus.bus.schemas.payload import BULK, OPERATOR, Document, Payload, Token, new_role, roles, temporary_declarations
-from fedbus.bus.schemas.subjects import event_subject, events_of, events_of_type, parse_event_subject
+from fedbus.bus.schemas.subjects import event_subject, events_of, events_of_type
 from fedbus.bus.schemas.values import Frozen, Name, Ref
 
 Hang = Callable[..., Any]
@@ -68,13 +68,10 @@ def example(hung: Hang, refs: dict[str, Ref] | None = None) -> Payload:
     return payload
 
 
-def test_the_subject_of_a_declared_event_is_built_and_parsed(hung: Hang) -> None:
+def test_the_subject_of_a_declared_event_is_built_from_its_fields(hung: Hang) -> None:
     data = example(hung)
     assert event_subject(data) == "ev.shop.picture.hung.hall.3"
     assert events_of_type("picture.hung") == "ev.*.picture.hung.>"
-    assert parse_event_subject("ev.shop.picture.hung.hall.3").rest == ("hall", "3")
-    with pytest.raises(MalformedSubjectError, match=r"{room}\.{wall}"):
-        parse_event_subject("ev.shop.picture.hung.hall")
     assert parse_event(new_event(data, source="test").to_json()).data == data
 
 

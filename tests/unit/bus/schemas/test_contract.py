@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from fedbus.agents.core.schemas.events import RoundFailed
 from fedbus.bus.errors import MalformedEventError, MalformedSubjectError
 from fedbus.bus.schemas.envelope import new_event, parse_event
-from fedbus.bus.schemas.subjects import event_subject, parse_event_subject, valid_token
+from fedbus.bus.schemas.subjects import event_subject, valid_token
 
 NAMES = st.from_regex(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}", fullmatch=True)
 
@@ -16,8 +16,7 @@ NAMES = st.from_regex(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}", fullmatch=True)
 def test_an_event_is_the_same_after_serialisation(run: str, round_: int, reason: str) -> None:
     event = new_event(RoundFailed(run=run, round=round_, reason=reason), source="test")
     assert parse_event(event.to_json()) == event
-    parts = parse_event_subject(event_subject(event.data))
-    assert (parts.run, parts.type, parts.rest) == (run, "round.failed", (str(round_),))
+    assert event_subject(event.data) == f"ev.{run}.round.failed.{round_}"
 
 
 @given(

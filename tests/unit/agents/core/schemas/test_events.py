@@ -6,7 +6,7 @@ from fedbus.agents.core.schemas.__main__ import PATH, rendered
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.broker.permissions import may_publish
 from fedbus.bus.schemas.payload import live_messages, payloads, roles
-from fedbus.bus.schemas.subjects import address, event_subject, parse_event_subject
+from fedbus.bus.schemas.subjects import address, event_subject, valid_token
 from fedbus.data.tables.schema import Scaling
 from tests.builders import ANY_REF, subject_example
 
@@ -37,11 +37,13 @@ def test_the_subjects_of_released_events_are_unchanged() -> None:
     assert {address(message) for message in (*payloads(), *live_messages())} >= ADDRESSES
 
 
-def test_the_subject_of_an_event_can_be_parsed() -> None:
+def test_the_subject_of_an_event_begins_with_its_run_and_type() -> None:
     for payload in payloads():
         example = subject_example(payload)
-        parts = parse_event_subject(event_subject(example))
-        assert (parts.run, parts.type) == (example.run, payload.TYPE)
+        parts = event_subject(example).split(".")
+        assert parts[:4] == ["ev", example.run, *payload.TYPE.split(".")]
+        assert len(parts) == 3 + len(payload.TOKENS)
+        assert all(map(valid_token, parts))
 
 
 def test_roles_publish_heartbeats_only_for_themselves_and_only_gateways_publish_progress() -> None:

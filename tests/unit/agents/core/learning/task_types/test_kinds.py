@@ -15,6 +15,7 @@ from fedbus.agents.core.learning.task_types import TaskTypeUnknownError, check_t
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig, TrainingSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ModelFacts
 from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
@@ -41,7 +42,7 @@ SPEC = TaskSpec(
 
 
 def test_image_classification_is_the_default_task_type() -> None:
-    assert DEFAULT_KIND == KIND_OF_OLD_MANIFESTS == "image-classification"
+    assert DEFAULT_KIND == ArtifactManifest.model_fields["kind"].default == "image-classification"
     assert DEFAULT_KIND in task_types()
 
 
