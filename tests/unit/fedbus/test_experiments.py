@@ -97,3 +97,12 @@ def test_config_and_settings_exclude_each_other() -> None:
 def test_an_unknown_metric_is_refused_before_the_start() -> None:
     with pytest.raises(fedbus.FedbusError, match="not 'speed'"):
         fedbus.compare("fedavg", "median", metric="speed", **small())
+
+
+def test_a_comparison_finds_the_recordings_of_a_sweep_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("plain.toml").write_text('strategy = "fedavg"\n')
+    lines: list[str] = []
+    fedbus.sweep(out="runs/plain", seeds=1, workers=1, **small())
+    fedbus.compare("fedavg", "plain.toml", seeds=1, workers=1, watch=lines.append, **small())
+    assert lines[-1].endswith("(simulated before)")
