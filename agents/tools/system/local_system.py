@@ -112,16 +112,6 @@ class System:
             self.processes.start(command)
 
 
-def logins_for(agreed: InstanceInfo | None) -> tuple[dict[str, str], str]:
-    """Return the broker's passwords by role and the clients' token: those of an earlier start, or else new ones.
-
-    The variable ``FEDBUS_GATEWAY_JOIN_TOKEN`` overrides the token.
-    """
-    passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
-    join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or (agreed and agreed.join_token)
-    return passwords, join_token or secrets.token_urlsafe(16)
-
-
 def gateway_environment(store: Path, host: str, port: int) -> dict[str, str]:
     """Return a gateway's environment variables for its address and its files in ``store``.
 
@@ -283,7 +273,9 @@ async def running_system(
     is_traced = check_tracing()
     names = (*AGENTS, *(f"aggregator-{number}" for number in range(2, aggregators + 1)))
     store.mkdir(parents=True, exist_ok=True)
-    passwords, join_token = logins_for(agreed)
+    join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or (agreed and agreed.join_token)
+    join_token = join_token or secrets.token_urlsafe(16)
+    passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
     sites = None if sites_port is None else (host, sites_port)
     async with (
         launcher() as children,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import secrets
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -15,9 +16,10 @@ from urllib.parse import urlsplit
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.location import read_site
 from fedbus.agents.runtime.settings import SiteSettings, check_environment, variable
-from fedbus.agents.tools.system.local_system import System, gateway_environment, keep_broker, logins_for
+from fedbus.agents.tools.system.local_system import System, gateway_environment, keep_broker
 from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.broker.leaf import hub_urls
+from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.logs import ThrottledLog
@@ -52,7 +54,7 @@ async def running_site(
         gateway_port: port of the gateway; 0 picks a free port.
         host: address on which the gateway listens.
         agreed: connection data of an earlier start, whose broker passwords and client token are used again. Without it,
-            new ones are generated. The variable ``FEDBUS_GATEWAY_JOIN_TOKEN`` overrides the token.
+            new ones are generated.
         say: called with a message while the hub does not answer or rejects the login.
 
     Raises:
@@ -71,7 +73,9 @@ async def running_site(
     hubs = hub_urls(hub)
     store.mkdir(parents=True, exist_ok=True)
     # These are logins of the site's own broker. Only that broker's config has the login at the hub.
-    passwords, join_token = logins_for(agreed)
+    passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
+    # FEDBUS_GATEWAY_JOIN_TOKEN is ignored here. It may be the hub's token, which must not open the site's examples.
+    join_token = (agreed and agreed.join_token) or secrets.token_urlsafe(16)
     ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
     async with background(keep_broker(store / "link", 0, passwords, ready, hubs=hubs)):
         connection = InstanceInfo(nats_url=(await ready).url, passwords=passwords, join_token=join_token)
