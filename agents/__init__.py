@@ -15,7 +15,7 @@ event. Start there to follow a round through the code. ``fedbus.agents.core.sche
     ``fedbus.agents.core.rounds.plan.RunState.decide``
 6.  ``update.submitted`` or ``update.rejected``: the gateway gave the task to a client, and has checked its update.
     ``fedbus.agents.core.client_protocol.task_scheduler.TaskScheduler.choose`` selects the client, and
-    ``fedbus.agents.core.client_protocol.upload_rules.validate_update`` checks the update.
+    ``fedbus.agents.core.client_protocol.upload_rules.validate_upload`` checks the update.
 7.  ``round.closed``: the aggregator has enough updates and accepts no more.
     ``fedbus.agents.core.rounds.state.RoundState.decide``
 8.  ``model.published``: the aggregator has combined the updates into the new global model.

@@ -72,13 +72,12 @@ class Option:
     """Makes a setting an option of `fedbus artifacts build`.
 
     Attributes:
-        flag: the name of the option, if it is not that of the setting.
-        least: the smallest value that the command accepts.
+        least: the smallest value that the command accepts and shows in its help. `check_options` checks the whole
+            range, also for callers in Python.
         suggested: whether a suggested model has its own default.
     """
 
     help: str
-    flag: str = ""
     least: int | None = None
     suggested: bool = False
 
@@ -89,8 +88,8 @@ class BuildOptions:
 
     Attributes:
         mode: the parameters to train, such as "head" or "lora:8"; see `parse_mode`.
-        prefix: storage format of the frozen backbone, the layers before the first trained one. It does not apply to the
-            files for `ort-training`.
+        backbone_dtype: storage format of the frozen backbone, the layers before the first trained one. It does not
+            apply to the files for `ort-training`.
         engines: the engines to write files for: `ort-training` is onnxruntime's training build, `step` is any
             onnxruntime package, and `step-half` is the same for GPUs that compute in float16. Files for `ort-training`
             are written only if that build is installed and supports the model, its loss and the optimizer. Files for
@@ -122,9 +121,9 @@ class BuildOptions:
     label_smoothing: Annotated[
         float, Option("Label smoothing: fraction of the target probability spread over all classes.", least=0)
     ] = 0.0
-    prefix: Annotated[
+    backbone_dtype: Annotated[
         Literal["float32", ReducedAs],
-        Option("Precision of the frozen layers. float16 halves the download, int8 quarters it.", "--backbone-dtype"),
+        Option("Precision of the frozen layers. float16 halves the download, int8 quarters it."),
     ] = "float32"
     licence: Annotated[str | None, Option("Licence of the base model. Default: that of its model card.")] = None
     seed: Annotated[int, Option("Random seed for the initial weights of LoRA and of a new head.", least=0)] = 0
@@ -134,11 +133,11 @@ class BuildOptions:
     @property
     def reduced(self) -> ReducedAs | None:
         """Storage format of the frozen backbone, or None for float32."""
-        return None if self.prefix == "float32" else self.prefix
+        return None if self.backbone_dtype == "float32" else self.backbone_dtype
 
 
 def check_options(options: BuildOptions) -> None:
-    """Raise ExportError when a setting is out of range, or `prefix` is not float32 without the engine `step`."""
+    """Raise ExportError when a setting is out of range, or a reduced backbone lacks the engine `step`."""
     clip = options.clip_norm
     valid = {
         "label smoothing": 0 <= options.label_smoothing < 1,
@@ -155,7 +154,7 @@ def check_options(options: BuildOptions) -> None:
             "proximal term not negative",
         )
     if options.reduced and STEP not in options.engines:
-        raise ExportError(f"only files for the engine {STEP!r} can store the frozen layers as {options.prefix}")
+        raise ExportError(f"only files for the engine {STEP!r} can store the frozen layers as {options.backbone_dtype}")
 
 
 def options_for(model: ModelFacts, options: BuildOptions) -> BuildOptions:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pandas import DataFrame
 
 _SHOWN = 12
-"""Classes, columns, notes and skipped rows that are printed. ``Dataset.summary`` has more."""
+"""Number of classes, and of columns that were left out, that are printed by name. ``Dataset.summary`` has more."""
 _INDENT = 10
 """Characters before the text of a printed line. The first line of each part has its name there."""
 _OPTIONS = {

@@ -158,8 +158,8 @@ class EngineTrainer(_Downloading):
         spec = await self._spec(task)
         check_task_type(spec.kind)
         manifest, engine = await self._open(spec)
-        kind = open_task_type(spec.kind, manifest.model)
-        examples, _ = kind.decode(await self._objects.get(task.shard))
+        task_type = open_task_type(spec.kind, manifest.model)
+        examples, _ = task_type.decode(await self._objects.get(task.shard))
         content = await self._objects.get(spec.base_model)
         if len(content) % 4:
             raise MalformedObjectError(f"the base model has {len(content)} bytes, not whole float32 values")
@@ -175,7 +175,7 @@ class EngineTrainer(_Downloading):
             with self._engine_lock:
                 started = time.monotonic()
                 inputs = TaskInputs(task, spec, examples, base, is_over, vectors)
-                result = run_task(inputs, kind, engine, progress, time.monotonic)
+                result = run_task(inputs, task_type, engine, progress, time.monotonic)
                 metrics = result.metrics.model_copy(update=added)
                 self._last_timing = spec.run, (time.monotonic() - started) / max(1, len(examples))
                 return Finished(encode_upload(result, spec.encoding), metrics)

@@ -232,7 +232,10 @@ class DataFolder:
         if entry.is_complete:
             raise UploadError("this upload is complete")
         source = self._root / id / SOURCE
-        received = self._received.setdefault(id, _scan(source))
+        if id not in self._received:
+            # Files may have arrived before the gateway restarted.
+            self._received[id] = _scan(source)
+        received = self._received[id]
         for part, content in read_parts(body):
             path = source / safe_path(part.path)
             try:

@@ -238,10 +238,10 @@ class LabelApi:
         log.info("the reply about %d images cannot be read: %s", images, reply.problem)
         if reply.not_json:
             self.form.explain_json()
-        if reply.out_of_tokens:
+        if reply.is_reasoning:
             self._messages.thinks_too_long = True
             raised = self.form.allow_more_tokens(parameters, self._prompt.most_answer_tokens(images))
-            return replace(reply, out_of_tokens=raised)
+            return replace(reply, has_raised_limit=raised)
         return reply
 
     async def _handle_refusal(

@@ -131,8 +131,8 @@ class BatchLabeller:
         """Get the answers about a batch and deliver them. ``spent`` are the tokens of earlier attempts."""
         reply = await self._api.ask(list(batch.values()))
         spent = (spent[0] + reply.prompt_tokens, spent[1] + reply.completion_tokens)
-        if reply.out_of_tokens:
-            # The API client has raised the token limit, so the same request may succeed now.
+        if reply.has_raised_limit:
+            # With more tokens, the same request may succeed.
             await self._ask(batch, attempt=attempt, spent=spent)
             return
         self._check_readable(reply, batch.keys())

@@ -249,7 +249,7 @@ class Reply:
         fewer_may_help: whether a smaller request might get a readable reply.
         not_json: whether the reply is complete and has no JSON.
         is_reasoning: whether reasoning used up the token limit before the answer was complete.
-        out_of_tokens: whether a higher token limit may help.
+        has_raised_limit: whether ``LabelApi`` has raised the token limit for that reason, so that a retry may help.
     """
 
     answers: tuple[str, ...] | None
@@ -260,7 +260,7 @@ class Reply:
     fewer_may_help: bool = False
     not_json: bool = False
     is_reasoning: bool = False
-    out_of_tokens: bool = False
+    has_raised_limit: bool = False
 
 
 class NoReply(Exception):
@@ -349,7 +349,6 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
             fewer_may_help=is_cut or error.incomplete,
             not_json=not (is_cut or error.incomplete),
             is_reasoning=is_reasoning,
-            out_of_tokens=is_reasoning,
         )
 
 

@@ -27,17 +27,19 @@ from fedbus.artifacts.engines.static_graph import (
 from fedbus.artifacts.graph_names import FEATURES, LOSS, NEW_PARAMETERS, NEW_STATE, PARAMETERS, STATE, TARGETS
 from fedbus.artifacts.graphs import needed_nodes
 
-OWN = (FEATURES, TARGETS, PARAMETERS, STATE)
+USER_INPUTS = (FEATURES, TARGETS, PARAMETERS, STATE)
 """Inputs that differ between users. The others, such as the learning rate, are the same for all users of a round."""
 _UNARY = (
     "Abs", "Cast", "Ceil", "Celu", "Clip", "Cos", "Elu", "Erf", "Exp", "Floor", "Gelu", "HardSigmoid", "HardSwish",
     "Identity", "IsInf", "IsNaN", "LeakyRelu", "Log", "Neg", "Not", "Reciprocal", "Relu", "Round", "Selu", "Sigmoid",
     "Sign", "Sin", "Softplus", "Softsign", "Sqrt", "Tanh", "ThresholdedRelu",
 )  # fmt: skip
+"""Operators that work on each element of one input, and so need no change."""
 _ELEMENTWISE = (
     "Add", "And", "Div", "Equal", "Greater", "GreaterOrEqual", "Less", "LessOrEqual", "Max", "Min", "Mod", "Mul", "Or",
     "Pow", "Sub", "Sum", "Where", "Xor",
 )  # fmt: skip
+"""Operators that combine the elements of several inputs, with broadcasting."""
 _REDUCE = ("L1", "L2", "Max", "Mean", "Min", "Prod", "Sum", "SumSquare")
 
 
@@ -46,7 +48,7 @@ class Step:
     """A training step for batches of one size.
 
     Attributes:
-        model: the graph. Each of its inputs in `OWN` and its outputs has a first axis for the users, unless it was made
+        model: the graph. Each of its `USER_INPUTS` and its outputs has a first axis for the users, unless it was made
             for one user.
         sizes: the numbers of values in the trained tensors. The vectors `parameters`, `anchor` and `new_parameters` are
             divided into parts with these sizes, see `part_names`. If there is only one size, they are not divided.
@@ -71,19 +73,19 @@ def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> Step:
         graph, sizes = separated
         outputs = [LOSS, *part_names(NEW_PARAMETERS, len(sizes))]
         graph = replace(graph, nodes=tuple(needed_nodes(graph.nodes, outputs)))
-    own = {name for name in graph.inputs if name.split(".")[0] in OWN} if many else set[str]()
-    return Step(batch_users(graph, own, outputs), sizes)
+    user_inputs = {name for name in graph.inputs if name.split(".")[0] in USER_INPUTS} if many else set[str]()
+    return Step(batch_users(graph, user_inputs, outputs), sizes)
 
 
-def batch_users(graph: StaticGraph, own: Collection[str], outputs: Collection[str]) -> onnx.ModelProto:
-    """Return a graph for many users. Those of its inputs in `own` and all outputs get a first axis for the users.
+def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Collection[str]) -> onnx.ModelProto:
+    """Return a graph for many users. The `user_inputs` and all outputs get a first axis for the users.
 
     Raises:
         NotBatchableError: an operator cannot work for several users at once.
     """
     builder = GraphBuilder(graph.weights, graph.opset)
-    users = builder.add("Shape", [min(own)], {"start": 0, "end": 1}) if own else ""
-    values = {name: Value(name, graph.shapes[name], name in own) for name in graph.inputs}
+    users = builder.add("Shape", [min(user_inputs)], {"start": 0, "end": 1}) if user_inputs else ""
+    values = {name: Value(name, graph.shapes[name], name in user_inputs) for name in graph.inputs}
     values |= {name: Value(name, graph.shapes[name], False) for name in graph.weights}
 
     def value_of(name: str) -> Value | None:
@@ -96,16 +98,16 @@ def batch_users(graph: StaticGraph, own: Collection[str], outputs: Collection[st
         inputs = tuple(map(value_of, node.input))
         shapes = tuple(graph.shapes.get(name, ()) for name in node.output)
         call = Call(builder, node, inputs, shapes, users)
-        is_own = any(value.own for value in call.given)
-        if is_own:
+        is_per_user = any(value.is_per_user for value in call.given)
+        if is_per_user:
             if node.kind not in RULES:
                 raise NotBatchableError(f"the operator {node.kind} cannot work for several users at once")
             names = RULES[node.kind](call)
         else:
             names = _unchanged(call)
         for name, new, shape in zip(node.output, names, shapes, strict=False):
-            values[name] = Value(new, shape, is_own)
-    given = {name: (("users",) if name in own else ()) + graph.shapes[name] for name in graph.inputs}
+            values[name] = Value(new, shape, is_per_user)
+    given = {name: (("users",) if name in user_inputs else ()) + graph.shapes[name] for name in graph.inputs}
     return builder.model(given, {name: values[name].name for name in outputs})
 
 
@@ -116,13 +118,13 @@ class Value:
     Attributes:
         name: its name in that graph.
         shape: its shape for one user.
-        own: whether it has a first axis for the users. Otherwise, all users share it.
+        is_per_user: whether it has a first axis for the users. Otherwise, all users share it.
         constant: the value itself if it is a small constant.
     """
 
     name: str
     shape: Shape
-    own: bool
+    is_per_user: bool
     constant: Array | None = None
 
 
@@ -171,9 +173,9 @@ class Call:
         attributes = {**self.node.attributes, **changed}
         return list(self.builder.add_all(self.node.kind, inputs, attributes, len(self.node.output)))
 
-    def own(self, value: Value) -> str:
+    def with_user_axis(self, value: Value) -> str:
         """Return a value with the users' axis. Copy it for each user if all share it."""
-        if value.own:
+        if value.is_per_user:
             return value.name
         ones = self.builder.constant(np.ones(len(value.shape), np.int64))
         extents = self.builder.add("Concat", [self.users, ones], {"axis": 0})
@@ -181,7 +183,7 @@ class Call:
 
     def aligned(self, value: Value, rank: int) -> str:
         """Return a value whose axes fit those of others with `rank` axes for one user, as broadcasting needs."""
-        if not value.own or len(value.shape) >= rank:
+        if not value.is_per_user or len(value.shape) >= rank:
             return value.name
         return self.builder.reshape(value.name, (-1, *[1] * (rank - len(value.shape)), *value.shape))
 
@@ -223,7 +225,7 @@ def _along_axis(default: int) -> Rule:
 
 def _concat(call: Call) -> list[str]:
     axis = call.attribute("axis") % len(call.shapes[0])
-    return call.emit([call.own(value) for value in call.given], axis=axis + 1)
+    return call.emit([call.with_user_axis(value) for value in call.given], axis=axis + 1)
 
 
 def _expand(call: Call) -> list[str]:
@@ -262,11 +264,11 @@ def _reduce(call: Call) -> list[str]:
 def _gather(call: Call) -> list[str]:
     data, indices = call.given
     axis = call.attribute("axis", 0) % len(data.shape)
-    if not indices.own:
+    if not indices.is_per_user:
         return call.emit([data.name, indices.name], axis=axis + 1)
     if axis:
         raise NotBatchableError("Gather along a later axis takes indices that differ between users")
-    if not data.own:
+    if not data.is_per_user:
         return call.emit([data.name, indices.name])
     places = call.reshaped(indices.name, (*indices.shape, 1))
     return [call.builder.add("GatherND", [data.name, places], {"batch_dims": 1})]
@@ -275,11 +277,11 @@ def _gather(call: Call) -> list[str]:
 def _layer_norm(call: Call) -> list[str]:
     data, scale, *bias = call.given
     axis = call.attribute("axis", -1) % len(data.shape) - len(data.shape)
-    if data.own and not any(value.own for value in (scale, *bias)):
+    if data.is_per_user and not any(value.is_per_user for value in (scale, *bias)):
         return call.emit([value.name for value in call.given], axis=axis)
     # The operator has one scale for all rows, so the users' own scales are applied afterwards.
     ones = call.builder.constant(np.ones(data.shape[axis:], np.float32))
-    result, *others = call.emit([call.own(data), ones], axis=axis)
+    result, *others = call.emit([call.with_user_axis(data), ones], axis=axis)
     result = call.builder.add("Mul", [result, call.aligned(scale, len(data.shape))])
     for value in bias:
         result = call.builder.add("Add", [result, call.aligned(value, len(data.shape))])
@@ -294,7 +296,7 @@ def _matmul(call: Call) -> list[str]:
     )
     rank = max(map(len, shapes))
     factors = [
-        call.reshaped(value.name, (*[1] * (rank - len(shape)), *shape)) if value.own and value.shape != shape
+        call.reshaped(value.name, (*[1] * (rank - len(shape)), *shape)) if value.is_per_user and value.shape != shape
         else call.aligned(value, rank)
         for value, shape in zip((left, right), shapes, strict=True)
     ]  # fmt: skip
@@ -305,13 +307,14 @@ def _matmul(call: Call) -> list[str]:
 def _gemm(call: Call) -> list[str]:
     left, right, *added = call.given
     same_for_all_rows = not added or len(added[0].shape) < 2 or added[0].shape[0] == 1
-    if not call.attribute("transA", 0) and same_for_all_rows and not any(value.own for value in (right, *added)):
+    are_shared = not any(value.is_per_user for value in (right, *added))
+    if not call.attribute("transA", 0) and same_for_all_rows and are_shared:
         # All users' rows are multiplied at once.
         rows = call.builder.reshape(left.name, (-1, left.shape[-1]))
         (product,) = call.emit([rows, *(value.name for value in call.given[1:])])
         return [call.reshaped(product, call.shapes[0])]
     factors = [
-        call.builder.add("Transpose", [value.name], {"perm": [0, 2, 1] if value.own else [1, 0]})
+        call.builder.add("Transpose", [value.name], {"perm": [0, 2, 1] if value.is_per_user else [1, 0]})
         if call.attribute(name, 0)
         else value.name
         for value, name in ((left, "transA"), (right, "transB"))
@@ -329,7 +332,7 @@ def _gemm(call: Call) -> list[str]:
 def _of_images(call: Call) -> list[str]:
     """Treat the images of all users as one batch."""
     images, *shared = call.given
-    if any(value.own for value in shared):
+    if any(value.is_per_user for value in shared):
         # Copying the windows for a matrix product with each user's kernels takes longer than one user after the other.
         raise NotBatchableError(f"{call.node.kind} takes weights that differ between users")
     batch = call.builder.reshape(images.name, (-1, *images.shape[1:]))

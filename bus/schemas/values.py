@@ -1,4 +1,4 @@
-"""Small value types that events and messages share: names, digests and object references."""
+"""Define the values that events and messages share, and their limits: names, counts, digests and object references."""
 
 from __future__ import annotations
 
@@ -17,6 +17,10 @@ up to 5 bytes."""
 MAX_CLASSES = 10_000
 """Largest number of classes in a dataset. An index then has at most four digits, which bounds the size of events with
 many labels."""
+MAX_CLASS_NAME = 200
+"""Characters of the longest class name. Browser tabs reject a model that has a longer one."""
+_AT_SITE = "site-"
+"""Start of the bucket name in references to objects that stay at an edge site."""
 
 NAME_PATTERN = re.compile("[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
 SHA256_PATTERN = re.compile("[0-9a-f]{64}")
@@ -27,10 +31,7 @@ Sha256 = Annotated[str, StringConstraints(pattern=f"^{SHA256_PATTERN.pattern}$")
 ObjectName = Annotated[str, StringConstraints(pattern=f"^sha256-{SHA256_PATTERN.pattern}$")]
 RoundNumber = Annotated[int, Field(ge=0, le=1_000_000)]
 ShortText = Annotated[str, StringConstraints(max_length=500)]
-MAX_CLASS_NAME = 200
-"""Characters of the longest class name. Browser tabs reject a model that has a longer one."""
 ClassName = Annotated[str, StringConstraints(max_length=MAX_CLASS_NAME)]
-_AT_SITE = "site-"
 
 
 class Frozen(BaseModel):

@@ -133,7 +133,7 @@ async def test_with_webgpu_only_shape_computations_run_on_the_cpu(
 async def test_a_reduced_backbone_gives_the_same_update_on_every_engine(
     chromium_with_gpu: Browser, harness_page: Path, tmp_path: Path, stored: ReducedAs
 ) -> None:
-    options = BuildOptions("head", engines=(STEP,), prefix=stored)
+    options = BuildOptions("head", engines=(STEP,), backbone_dtype=stored)
     build_artifacts(load_base(str(ARTIFACTS / "base")), options, tmp_path, command="tests")
     recorded = recorded_task(tmp_path, images=8)
     native, _ = run_natively(recorded, tmp_path, "onnxruntime")

@@ -30,7 +30,7 @@ from fedbus.agents.core.client_protocol.upload_rules import (
     Progression,
     check_metrics,
     check_size,
-    check_update,
+    check_values,
 )
 from fedbus.agents.core.labels.label_file import match_answers
 from fedbus.agents.core.labels.matching import LabelMatcher
@@ -147,9 +147,9 @@ def _update(data: bytes) -> None:
     norm = update_norm(content, encoding, size)
     assert math.isclose(norm, float(np.linalg.norm(delta.astype(np.float64))), rel_tol=1e-9, abs_tol=1e-30)
     assert len(encode_update(delta, "float32")) == 4 * size
-    check_update(content, expected)
+    check_values(content, expected)
     assert norm <= 1e6
-    check_update(content, dataclasses.replace(expected, largest_value=LARGEST_VALUE))
+    check_values(content, dataclasses.replace(expected, largest_value=LARGEST_VALUE))
     assert np.abs(delta).max(initial=0) <= LARGEST_VALUE
 
 

@@ -23,7 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
     Welcome,
 )
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
-from fedbus.agents.core.client_protocol.upload_rules import UpdateRefusedError, validate_update
+from fedbus.agents.core.client_protocol.upload_rules import UpdateRefusedError, check_metrics, check_values
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import Payload, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
@@ -245,7 +245,8 @@ class Simulation:
     def submission(self, effect: effects.CommitUpdate) -> UpdateSubmitted | UpdateRefusedError:
         data = self.disk.read(effect.upload)
         try:
-            norm = validate_update(data, effect.metrics, effect.expected)
+            check_metrics(effect.metrics, effect.expected)
+            norm = check_values(data, effect.expected)
         except UpdateRefusedError as error:
             return error
         ref = ref_of(data)

@@ -1,4 +1,8 @@
-"""Checks of uploads: the order of chunks, and whether an update and its metrics match the task."""
+"""Check what a client uploads for a task.
+
+``check_size`` applies before the upload, and ``Progression`` to each of its chunks. ``validate_upload`` applies to the
+complete upload. It combines ``check_metrics``, ``check_values`` and ``check_state``, which a replay also calls.
+"""
 
 from __future__ import annotations
 
@@ -118,23 +122,84 @@ def validate_upload(data: Buffer, sha256: str, metrics: UpdateMetrics, expected:
     anyway. With a state, the digest is checked here.
 
     Raises:
-        UpdateRefusedError: ``digest``, or as in ``check_metrics`` and ``check_update``.
+        UpdateRefusedError: ``digest``, or as in ``check_metrics``, ``check_values`` and ``check_state``.
     """
     view = np.frombuffer(data, np.uint8).data
-    if not expected.config.keeps_user_state:
-        return CheckedUpload(view, validate_update(view, metrics, expected))
-    if hashlib.sha256(view).hexdigest() != sha256:
+    has_state = expected.config.keeps_user_state
+    if has_state and hashlib.sha256(view).hexdigest() != sha256:
         raise wrong_digest()
+    check_metrics(metrics, expected)
+    if not has_state:
+        return CheckedUpload(view, check_values(view, expected))
     update, state = view[: expected.update_size], view[expected.update_size :]
-    norm = validate_update(update, metrics, expected)
+    norm = check_values(update, expected)
     check_state(state, expected)
     return CheckedUpload(update, norm, state)
+
+
+def check_metrics(metrics: UpdateMetrics, expected: Expected) -> None:
+    """Check that a client's metrics agree with the task's labels and with each other.
+
+    Raises:
+        UpdateRefusedError: ``metrics``.
+    """
+    config, labels = expected.config, expected.labels
+    if metrics.own_examples:
+        # The gateway cannot see these examples. It checks that there are as many as the task has labelled ones.
+        labelled = sum(label is not None for label in labels)
+        _check_count("examples", metrics.examples, labelled)
+        _check_count("predictions", len(metrics.predictions), 0)
+        _check_count("mismatched_images", metrics.mismatched_images, 0)
+        return
+    _check_count("predictions", len(metrics.predictions), len(labels))
+    top = expected.classes if expected.classes is not None else 2**31
+    if not all(0 <= value < top for value in metrics.predictions):
+        raise UpdateRefusedError("metrics", f"a prediction must be a class from 0 to {top - 1}")
+    steps, training = config.steps, config.training
+    stopped_after = None if training.time_limit_s is None else metrics.trained_images
+    epochs = expected.epochs or training.epochs
+    counts = account(metrics.predictions, labels, steps, epochs, stopped_after=stopped_after)
+    _check_count("examples", metrics.examples, counts.labelled)
+    _check_count("mismatched_images", metrics.mismatched_images, counts.mismatched)
+    _check_count("trained_images", metrics.trained_images, counts.trained)
+
+
+def _check_count(name: str, reported: int, correct: int) -> None:
+    if reported != correct:
+        raise UpdateRefusedError("metrics", f"{name} is {correct} for this task, not {reported}")
+
+
+def check_values(data: Buffer, expected: Expected) -> float:
+    """Decode an update in parts and return its L2 norm.
+
+    All values must be finite and within the round's bound. If the run rejects large updates, the norm is checked, too.
+
+    Raises:
+        UpdateRefusedError: ``size``, ``shape``, ``nonfinite``, ``magnitude`` or ``norm``.
+    """
+    encoding, bound = expected.config.training.encoding, expected.largest_value
+    try:
+        norm = update_norm(data, encoding, expected.parameters, largest=bound)
+    except FedbusError as error:
+        raise UpdateRefusedError(code_of(error), error.message) from None
+    if problem := norm_problem(norm, expected.config):
+        raise UpdateRefusedError("norm", problem)
+    return norm
+
+
+def norm_problem(norm: float, config: RunConfig) -> str:
+    """Return why the run rejects an update with this L2 norm, or an empty string if it accepts it."""
+    largest = config.max_update_norm
+    if largest is None or norm <= largest or config.over_norm != "refuse":
+        return ""
+    return f"the update's L2 norm is {norm:.6g}, and the run accepts at most {largest:g}"
 
 
 def check_state(state: Buffer, expected: Expected) -> None:
     """Check that all values of a user's state are finite, and that their number fits the model.
 
-    A run without such a setting only has states in a simulation with a training function, which chooses their meaning.
+    If the run's config does not keep user states, a state can only come from the training function of a simulation.
+    That function chooses what the state means, so nothing is checked.
 
     Raises:
         UpdateRefusedError: ``size`` or ``nonfinite``.
@@ -151,18 +216,6 @@ def check_state(state: Buffer, expected: Expected) -> None:
 def wrong_digest() -> UpdateRefusedError:
     """Return the error for bytes that do not have the digest that the client announced."""
     return UpdateRefusedError("digest", "the bytes do not have the announced digest")
-
-
-def validate_update(data: Buffer, metrics: UpdateMetrics, expected: Expected) -> float:
-    """Check a complete update and its metrics, and return the update's L2 norm.
-
-    The object store checks the announced digest, because it hashes the bytes anyway.
-
-    Raises:
-        UpdateRefusedError: as in ``check_metrics`` and ``check_update``.
-    """
-    check_metrics(metrics, expected)
-    return check_update(data, expected)
 
 
 def submission(
@@ -190,69 +243,3 @@ def submission(
         engine=engine,
         norm=norm,
     )
-
-
-def check_update(data: Buffer, expected: Expected) -> float:
-    """Decode an update in parts and return its L2 norm.
-
-    All values must be finite and within the round's bound. If the run rejects large updates, the norm is checked, too.
-
-    Raises:
-        UpdateRefusedError: ``size``, ``shape``, ``nonfinite``, ``magnitude`` or ``norm``.
-    """
-    encoding, bound = expected.config.training.encoding, expected.largest_value
-    try:
-        norm = update_norm(data, encoding, expected.parameters, largest=bound)
-    except FedbusError as error:
-        raise UpdateRefusedError(code_of(error), error.message) from None
-    if problem := norm_problem(norm, expected.config):
-        raise UpdateRefusedError("norm", problem)
-    return norm
-
-
-def norm_problem(norm: float, config: RunConfig) -> str:
-    """Return why the run rejects an update with this L2 norm, or an empty string if it accepts it."""
-    largest = config.max_update_norm
-    if largest is None or norm <= largest or config.over_norm != "refuse":
-        return ""
-    return f"the update's L2 norm is {norm:.6g}, and the run accepts at most {largest:g}"
-
-
-def check_metrics(metrics: UpdateMetrics, expected: Expected) -> None:
-    """Check that a client's metrics agree with the task's labels and with each other.
-
-    Raises:
-        UpdateRefusedError: ``metrics``.
-    """
-    config, labels = expected.config, expected.labels
-    if metrics.own_examples:
-        # The gateway cannot see these examples. It checks that there are as many as the task has labelled ones.
-        labelled = sum(label is not None for label in labels)
-        for name, reported, correct in (
-            ("examples", metrics.examples, labelled),
-            ("predictions", len(metrics.predictions), 0),
-            ("mismatched_images", metrics.mismatched_images, 0),
-        ):
-            if reported != correct:
-                raise _wrong_metric(name, reported, correct)
-        return
-    if len(metrics.predictions) != len(labels):
-        raise _wrong_metric("predictions", len(metrics.predictions), len(labels))
-    top = expected.classes if expected.classes is not None else 2**31
-    if not all(0 <= value < top for value in metrics.predictions):
-        raise UpdateRefusedError("metrics", f"a prediction must be a class from 0 to {top - 1}")
-    steps, training = config.steps, config.training
-    stopped_after = None if training.time_limit_s is None else metrics.trained_images
-    epochs = expected.epochs or training.epochs
-    counts = account(metrics.predictions, labels, steps, epochs, stopped_after=stopped_after)
-    for name, reported, correct in (
-        ("examples", metrics.examples, counts.labelled),
-        ("mismatched_images", metrics.mismatched_images, counts.mismatched),
-        ("trained_images", metrics.trained_images, counts.trained),
-    ):
-        if reported != correct:
-            raise _wrong_metric(name, reported, correct)
-
-
-def _wrong_metric(name: str, reported: int, correct: int) -> UpdateRefusedError:
-    return UpdateRefusedError("metrics", f"{name} is {correct} for this task, not {reported}")

@@ -101,31 +101,32 @@ class LabelMatcher:
     def __init__(self, classes: Sequence[str], *, threshold: float = DEFAULT_THRESHOLD) -> None:
         self.classes = tuple(classes)
         self._threshold = threshold
-        self._exact: defaultdict[str, set[int]] = defaultdict(set)
-        self._synonyms: defaultdict[str, set[int]] = defaultdict(set)
-        self._plurals: defaultdict[str, set[int]] = defaultdict(set)
+        # Each table has the indices of the classes by a way to write them.
+        self._by_name: defaultdict[str, set[int]] = defaultdict(set)
+        self._by_synonym: defaultdict[str, set[int]] = defaultdict(set)
+        self._by_plural: defaultdict[str, set[int]] = defaultdict(set)
         # If classes share a name, a number tells them apart, as in "crane (134)". Answers usually have the plain name.
         for index, (name, plain) in enumerate(zip(self.classes, as_given(self.classes), strict=True)):
             for full in (name, plain):
-                self._exact[full.strip()].add(index)
+                self._by_name[full.strip()].add(index)
             for synonym in (name, plain, *_SEPARATORS.split(plain)):
                 if key := normalise(synonym):
-                    self._synonyms[key].add(index)
-        for key, indices in self._synonyms.items():
-            for plural in _plurals(key) - PLURAL_ONLY:
-                self._plurals[plural] |= indices
-        self._spellings = self._plurals | self._synonyms
+                    self._by_synonym[key].add(index)
+        for key, indices in self._by_synonym.items():
+            for plural in _plurals_of_name(key) - PLURAL_ONLY:
+                self._by_plural[plural] |= indices
+        self._by_spelling = self._by_plural | self._by_synonym
         # The words are sorted, so that their order does not change the similarity of a spelling.
-        self._sorted: defaultdict[str, set[int]] = defaultdict(set)
-        for key, indices in self._spellings.items():
-            self._sorted[_sorted_words(key)] |= indices
+        self._by_sorted_words: defaultdict[str, set[int]] = defaultdict(set)
+        for key, indices in self._by_spelling.items():
+            self._by_sorted_words[_sorted_words(key)] |= indices
 
     def match(self, answer: str | None) -> MatchResult:
         """Return the class that ``answer`` matches, the classes that it may mean, or why it matches none."""
         text = (answer or "").strip()
         for verbatim in (text, text.strip(" .")):
-            if verbatim in self._exact:
-                return _one_of(self._exact[verbatim], "exact")
+            if verbatim in self._by_name:
+                return _one_of(self._by_name[verbatim], "exact")
         key = normalise(text)
         if same_name := self._named(key):
             return _one_of(same_name, "synonym")
@@ -138,11 +139,11 @@ class LabelMatcher:
 
     def _named(self, key: str) -> set[int]:
         """Return the classes with this synonym, or else those with its singular or plural."""
-        if key in self._synonyms:
-            return self._synonyms[key]
+        if key in self._by_synonym:
+            return self._by_synonym[key]
         # "Wine glasses" matches the class "wine glass", but "dark glass" must not match the class "dark glasses".
-        whole = [plural for plural in _plurals(key) if plural.split()[-1] not in PLURAL_ONLY]
-        return self._plurals.get(key, set()).union(*(self._synonyms.get(plural, ()) for plural in whole))
+        whole = [plural for plural in _plurals_of_name(key) if plural.split()[-1] not in PLURAL_ONLY]
+        return self._by_plural.get(key, set()).union(*(self._by_synonym.get(plural, ()) for plural in whole))
 
     def _named_parts(self, text: str) -> list[int]:
         """Return the classes that the parts of "tabby cat, tabby" or "cat or dog" match, if every part matches one.
@@ -160,15 +161,16 @@ class LabelMatcher:
         # The default threshold excludes short words: one letter turns them into others ("eagle", "beagle").
         similar = process.extract(
             _sorted_words(key),
-            self._sorted.keys(),
+            self._by_sorted_words.keys(),
             scorer=OSA.normalized_similarity,
             score_cutoff=self._threshold / 100,
             limit=None,
         )
         # Synonyms that differ only in singular or plural were matched before, or mean something else.
-        others = {_sorted_words(plural) for plural in _plurals(key)}
+        others = {_sorted_words(plural) for plural in _plurals_of_name(key)}
         return _classes(
-            self._sorted, (name for name, _, _ in similar if name not in others and key not in _plurals(name))
+            self._by_sorted_words,
+            (name for name, _, _ in similar if name not in others and key not in _plurals_of_name(name)),
         )
 
     def _candidates(self, key: str) -> tuple[int, ...]:
@@ -176,12 +178,12 @@ class LabelMatcher:
             return ()
         similar = process.extract(
             key,
-            self._spellings.keys(),
+            self._by_spelling.keys(),
             scorer=fuzz.token_set_ratio,
             score_cutoff=_CANDIDATE_SCORE,
             limit=2 * _MAX_CANDIDATES,
         )
-        return tuple(_classes(self._spellings, (name for name, _, _ in similar))[:_MAX_CANDIDATES])
+        return tuple(_classes(self._by_spelling, (name for name, _, _ in similar))[:_MAX_CANDIDATES])
 
 
 def match_classes(names: Sequence[str], classes: Sequence[str]) -> dict[int, int]:
@@ -211,15 +213,15 @@ def normalise(text: str) -> str:
     return _ARTICLES.sub("", plain)
 
 
-def _plurals(key: str) -> frozenset[str]:
-    """Return the spellings of a key with its last word in the plural."""
+def _plurals_of_name(key: str) -> frozenset[str]:
+    """Return the spellings of a normalised name with its last word in the plural."""
     if not key:
         return frozenset()
     *before, last = key.split()
-    return frozenset(" ".join([*before, plural]) for plural in plurals(last))
+    return frozenset(" ".join([*before, plural]) for plural in plurals_of_word(last))
 
 
-def plurals(word: str) -> frozenset[str]:
+def plurals_of_word(word: str) -> frozenset[str]:
     """Return the possible spellings of the plural of a lower-case noun."""
     spellings = {_IRREGULAR_WORDS[word]} if word in _IRREGULAR_WORDS else set()
     if word.endswith(("s", "x", "z", "ch", "sh")):

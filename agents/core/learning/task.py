@@ -308,7 +308,7 @@ def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epoch
         yield from steps if features.are_kept else map(step_of, batches())
 
 
-class CrowdEngine(Predictor, Protocol):
+class ManyUsersTrainer(Predictor, Protocol):
     """A model, and a trainable copy of it for each of several users. It need not be thread-safe.
 
     It predicts with the parameters that all users start from.
@@ -333,7 +333,7 @@ class CrowdEngine(Predictor, Protocol):
 
 
 def run_tasks(
-    tasks: Sequence[TaskInputs], task_type: TaskType, engine: CrowdEngine, clock: Callable[[], float]
+    tasks: Sequence[TaskInputs], task_type: TaskType, engine: ManyUsersTrainer, clock: Callable[[], float]
 ) -> list[TaskResult]:
     """Do the work of ``run_task`` for several users of a round, and return their results in the same order.
 
@@ -371,7 +371,7 @@ def _groups(tasks: Sequence[TaskInputs]) -> Iterator[list[TaskInputs]]:
 
 
 def _run_group(
-    tasks: Sequence[TaskInputs], task_type: TaskType, engine: CrowdEngine, clock: Callable[[], float]
+    tasks: Sequence[TaskInputs], task_type: TaskType, engine: ManyUsersTrainer, clock: Callable[[], float]
 ) -> list[TaskResult]:
     spec, base, started = tasks[0].spec, tasks[0].base, clock()
     engine.begin(base, spec.learning_rate, 0)
@@ -401,7 +401,7 @@ def _train(
     users: Sequence[tuple[TaskInputs, Predicted]],
     methods: Sequence[LocalMethod],
     task_type: TaskType,
-    engine: CrowdEngine,
+    engine: ManyUsersTrainer,
 ) -> tuple[NDArray[np.float32], list[list[float]], list[int]]:
     """Train users together. Return their parameters, float32 [users, n], losses and numbers of trained examples."""
     spec, base = users[0][0].spec, users[0][0].base

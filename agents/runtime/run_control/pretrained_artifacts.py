@@ -56,7 +56,7 @@ def pretrained_artifacts(
         raise missing_package(error) from error
     stage(f"loading {model}")
     rate = LEARNING_RATE if classes is None else BuildOptions.learning_rate
-    options = BuildOptions(TRAINED, prefix=FROZEN, engines=(STEP, STEP_HALF), learning_rate=rate)
+    options = BuildOptions(TRAINED, backbone_dtype=FROZEN, engines=(STEP, STEP_HALF), learning_rate=rate)
     command = f"fedbus artifacts build --model {model} --train {TRAINED} --backbone-dtype {FROZEN}"
     base = load_base(model_folder(model, cache_folder(), report=report), classes=classes, stage=stage)
     if assumed := assumed_pixels(build_artifacts(base, options, folder, command=command, stage=stage)):

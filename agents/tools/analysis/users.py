@@ -110,7 +110,7 @@ async def measure_users(
             copies.objects.contents,
             copies.artifacts,
         )
-        tasks = [_whole_task(data) for data in _payloads(events, ImagesLabelled) if data.user in users.labels]
+        tasks = [_measuring_task(data) for data in _payloads(events, ImagesLabelled) if data.user in users.labels]
         inputs = RoundInputs(next(iter(specs.values())), base, None)
         with Elastic(_LoneLearner(run_data, measurement), workers) as crew:
             measured = dict(_measured(crew.train(tasks, inputs), len(tasks), progress))
@@ -299,8 +299,11 @@ def _trained_tasks(events: Sequence[Stored]) -> dict[str, list[TaskAssigned]]:
     return tasks
 
 
-def _whole_task(labelled: ImagesLabelled) -> TaskAssigned:
-    """Return a task that hands a user's examples and all labels to a worker. Its round, spec and seed are not used."""
+def _measuring_task(labelled: ImagesLabelled) -> TaskAssigned:
+    """Return a task that hands a user's examples and all labels to a worker.
+
+    The workers of simulations only take tasks. Round, spec and seed are placeholders, which nothing reads.
+    """
     return TaskAssigned(
         run=labelled.run,
         round=1,

@@ -65,9 +65,7 @@ def _with_build_options(command: Callable[..., None]) -> Callable[..., None]:
     for name, hint in get_type_hints(BuildOptions, include_extras=True).items():
         match get_args(hint):
             case (values, Option() as option):
-                declared = typer.Option(
-                    option.flag or f"--{name.replace('_', '-')}", help=option.help, min=option.least
-                )
+                declared = typer.Option(f"--{name.replace('_', '-')}", help=option.help, min=option.least)
                 default = None if option.suggested else getattr(BuildOptions, name)
                 annotation: Any = Annotated[values | None, declared]
                 parameters.append(Parameter(name, Parameter.KEYWORD_ONLY, default=default, annotation=annotation))

@@ -30,6 +30,8 @@ EACH_USER = "users"
 """Number of folds that holds out one user at a time."""
 MAX_FOLDS = 1_000
 """Most folds. Each is a whole run with its own copy of the data."""
+_SAME_SCALING = 0.01
+"""Standard deviations by which a value may change through rounding when a scaling is undone and measured again."""
 
 
 class Fold(NamedTuple):
@@ -64,20 +66,21 @@ def plan_folds(
     if not isinstance(sources, RunSources):
         raise PartitionError("cross-validation needs files with data and model", hint="replace [objects] by [sources]")
     dataset = load_dataset(sources.users)
-    every, is_scaled_here = _all_examples(dataset, sources)
-    owners = [entry.user or "" for entry in every.entries]
+    examples, is_scaled_here = _all_examples(dataset, sources)
+    owners = [entry.user or "" for entry in examples.entries]
     has_classes = not dataset.manifest.has_windows and quantity_of(dataset.manifest) is None
-    counts = counts_of(owners, [entry.label if has_classes else None for entry in every.entries])
+    counts = counts_of(owners, [entry.label if has_classes else None for entry in examples.entries])
     groups = folds_of(counts, _count(folds, len(counts)), config.seed)
     _check_classes(counts, groups)
-    if (needed := len(groups) * every.values.nbytes) > shutil.disk_usage(folder).free:
+    if (needed := len(groups) * examples.values.nbytes) > shutil.disk_usage(folder).free:
         raise PartitionError(
             f"{len(groups)} folds need {needed / 1e9:,.1f} GB in {folder.parent}", hint="use fewer folds, or set TMPDIR"
         )
-    before = Counter(entry.user for entry in dataset.manifest.images)
+    original_sizes = Counter(entry.user for entry in dataset.manifest.images)
     planned = []
     for number, group in enumerate(groups, 1):
-        parts = [every.at(at for at, owner in enumerate(owners) if (owner in group) == held) for held in (False, True)]
+        trained = examples.at(at for at, owner in enumerate(owners) if owner not in group)
+        parts = [trained, examples.at(at for at, owner in enumerate(owners) if owner in group)]
         parts = standardise(parts) if is_scaled_here else parts
         place = folder / str(number)
         for name, part in zip((USERS, HELD_OUT), parts, strict=True):
@@ -85,11 +88,11 @@ def plan_folds(
             write_dataset(place / name, header, part.entries, part.values)
         sizes, changes = [counts[owner].total() for owner in counts.keys() - group], {}
         if sources.partition == BY_USER:
-            changes["users"] = len(sizes) if config.users >= len(before) else min(config.users, len(sizes))
-            if config.images_per_user >= max(before.values()):
+            changes["users"] = len(sizes) if config.users >= len(original_sizes) else min(config.users, len(sizes))
+            if config.images_per_user >= max(original_sizes.values()):
                 changes["images_per_user"] = min(max(sizes), MAX_IMAGES_PER_USER)
-        own = replace(sources, users=place / USERS, held_out=None)
-        run = checked_run(f"fold {number}", config.model_copy(update=changes), own, devices)
+        fold_sources = replace(sources, users=place / USERS, held_out=None)
+        run = checked_run(f"fold {number}", config.model_copy(update=changes), fold_sources, devices)
         planned.append(Fold(run, tuple(sorted(map(str, group)))))
         progress(number, len(groups))
     return planned
@@ -119,13 +122,17 @@ def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool
     entries = [entry for part in parts for entry in part.manifest.images]
     entries = [entry.model_copy(update={"id": str(number)}) for number, entry in enumerate(entries)]
     values, scaling = np.concatenate([part.examples for part in parts]), manifest.scaling
-    every = Examples(values, entries, columns=scaling.columns if scaling else (), scaling=scaling, table=manifest.table)
+    examples = Examples(
+        values, entries, columns=scaling.columns if scaling else (), scaling=scaling, table=manifest.table
+    )
     if scaling is None:
-        return every, False
+        return examples, False
     original = values * np.array(scaling.deviation) + np.array(scaling.mean)
-    unscaled = replace(every, values=original.astype(np.float32))
-    (again,) = standardise([unscaled.at(range(len(dataset)))])
-    return (unscaled, True) if np.allclose(again.values, dataset.examples, atol=0.01) else (every, False)
+    unscaled = replace(examples, values=original.astype(np.float32))
+    # If the training part gives the same scaling again, the scaling was measured on it.
+    (rescaled,) = standardise([unscaled.at(range(len(dataset)))])
+    is_scaled_here = np.allclose(rescaled.values, dataset.examples, atol=_SAME_SCALING)
+    return (unscaled, True) if is_scaled_here else (examples, False)
 
 
 def _count(folds: int | str, users: int) -> int:

@@ -172,6 +172,28 @@ def verdict(difference: PairedDifference, measure: Measure, metric: Metric, *, d
     return f"no difference shown; {_needed(difference, wanted, points=points)}"
 
 
+def interval_text(difference: PairedDifference, *, points: bool) -> str:
+    """Return mean and interval of B minus A with their signs, such as "+1.2 points (95% interval +0.4 to +2.0)"."""
+    mean = _in_signed_units(difference.mean, points=points) + (" points" if points else "")
+    if difference.low is None or difference.high is None:
+        return mean
+    low, high = (_in_signed_units(end, points=points) for end in (difference.low, difference.high))
+    return f"{mean} ({CONFIDENCE:.0%} interval {low} to {high})"
+
+
+def column_texts(values: Sequence[float], *, points: bool) -> list[str]:
+    """Format differences with their signs and the same number of decimal places.
+
+    There are more than usual if all differences would be shown as 0.
+    """
+    factor, digits = _factor_and_digits(points=points)
+    shown = [factor * value for value in values]
+    largest = max(map(abs, shown), default=0.0)
+    while 0 < largest < 0.5 * 10**-digits and digits < MOST_DIGITS:
+        digits += 1
+    return [f"{value:+.{digits}f}" if value else f"{value:.{digits}f}" for value in shown]
+
+
 def _needed(difference: PairedDifference, wanted: float, *, points: bool) -> str:
     needed = pairs_to_detect(wanted, difference.deviation)
     size = _in_units(wanted, points=points)
@@ -188,34 +210,19 @@ def _in_units(value: float, *, points: bool) -> str:
     return f"{_number_text(value, points=points)}{' points' if points else ''}"
 
 
-def _number_text(value: float, *, points: bool) -> str:
-    """Format a difference without its unit. Small ones get more digits, so that they are not shown as 0."""
-    shown = 100 * value if points else value
-    text = f"{shown:.1f}" if points else f"{shown:.3f}"
-    return text if float(text) or not shown else f"{shown:.1g}"
-
-
-def interval_text(difference: PairedDifference, *, points: bool) -> str:
-    """Return mean and interval of B minus A with their signs, such as "+1.2 points (95% interval +0.4 to +2.0)"."""
-    mean = _in_signed_units(difference.mean, points=points) + (" points" if points else "")
-    if difference.low is None or difference.high is None:
-        return mean
-    low, high = (_in_signed_units(end, points=points) for end in (difference.low, difference.high))
-    return f"{mean} ({CONFIDENCE:.0%} interval {low} to {high})"
-
-
-def column_texts(values: Sequence[float], *, points: bool) -> list[str]:
-    """Format differences with their signs and the same number of decimal places.
-
-    There are more than usual if all differences would be shown as 0.
-    """
-    shown = [100 * value if points else value for value in values]
-    largest, digits = max(map(abs, shown), default=0.0), 1 if points else 3
-    while 0 < largest < 0.5 * 10**-digits and digits < MOST_DIGITS:
-        digits += 1
-    return [f"{value:+.{digits}f}" if value else f"{value:.{digits}f}" for value in shown]
-
-
 def _in_signed_units(value: float, *, points: bool) -> str:
     """Format a difference with its sign and without its unit."""
     return f"{'-' if value < 0 else '+' if value > 0 else ''}{_number_text(abs(value), points=points)}"
+
+
+def _factor_and_digits(*, points: bool) -> tuple[int, int]:
+    """Return the factor and the usual decimal places of a difference, in percentage points or as a plain number."""
+    return (100, 1) if points else (1, 3)
+
+
+def _number_text(value: float, *, points: bool) -> str:
+    """Format a difference without its unit. Small ones get more digits, so that they are not shown as 0."""
+    factor, digits = _factor_and_digits(points=points)
+    shown = factor * value
+    text = f"{shown:.{digits}f}"
+    return text if float(text) or not shown else f"{shown:.1g}"

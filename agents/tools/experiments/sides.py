@@ -255,7 +255,7 @@ def changes_of(text: str) -> dict[str, Any]:
             )
         except ValueError:
             raise RunFileError(f"{word!r} is not NAME=VALUE", hint='write changes as "proximal=0.1 epochs=2"') from None
-        name = _full_name(name)
+        name = _dotted_name(name)
         if f"{name}.fraction" in all_settings() and isinstance(value, int | float):
             # A number stands for the table's fraction, as for the options --stragglers and --quorum.
             name = f"{name}.fraction"
@@ -264,10 +264,11 @@ def changes_of(text: str) -> dict[str, Any]:
     return changes
 
 
-def _full_name(name: str) -> str:
+def _dotted_name(name: str) -> str:
     """Return the dotted name of a setting, such as ``training.proximal`` for ``proximal``.
 
-    Names with a dot stay as they are. The name of an option works too. If several tables have a name, the first counts.
+    Names with a dot stay as they are. If several tables have a setting of this name, the first table counts. A setting
+    can also be called by the name of its option, or by its name in events.
 
     Raises:
         RunFileError: no setting has this name.
@@ -275,17 +276,20 @@ def _full_name(name: str) -> str:
     name = name.replace("-", "_")
     if "." in name:
         return name
-    names = {DEVICES: DEVICES}
+    # An experiment can also choose simulated devices, which are not a setting of the run itself.
+    by_name = {DEVICES: DEVICES}
+    # In tables other than training, a setting without an option needs its dotted name.
     settings = [each for each in all_settings().values() if each.option or each.table in ("", "training")]
     for each in settings:
-        names.setdefault(each.name, each.key)
-    others = {each.option[2:].replace("-", "_"): each.key for each in settings if each.option}
-    others |= {each.field_name: each.path for each in settings}
-    if name not in names and name not in others:
-        near = get_close_matches(name, names, n=1)
+        by_name.setdefault(each.name, each.key)
+    # These names are accepted, but not suggested.
+    by_other_name = {each.option[2:].replace("-", "_"): each.key for each in settings if each.option}
+    by_other_name |= {each.field_name: each.path for each in settings}
+    if name not in by_name and name not in by_other_name:
+        near = get_close_matches(name, by_name, n=1)
         suggestion = f"did you mean {near[0]}? " if near else ""
-        raise RunFileError(f"a run has no setting {name}", hint=f"{suggestion}there are {', '.join(names)}")
-    return names.get(name) or others[name]
+        raise RunFileError(f"a run has no setting {name}", hint=f"{suggestion}there are {', '.join(by_name)}")
+    return by_name.get(name) or by_other_name[name]
 
 
 def _without_quotes(text: str) -> str:

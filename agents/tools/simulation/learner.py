@@ -69,7 +69,7 @@ class RoundInputs:
         return None if data is None else np.frombuffer(data, "<f4")
 
     def end_of(self, user: str) -> Callable[[int], bool]:
-        """Return the function ``is_over`` of the user's task."""
+        """Return a function that takes the number of trained examples, and returns whether the user's time is up."""
         most = self.most_trained.get(user, math.inf)
         return lambda trained: trained >= most
 
@@ -111,6 +111,10 @@ class RunData:
     contents: Mapping[str, bytes]
     folder: Path
 
+    def paths_of(self, engine: str) -> dict[str, Path]:
+        """Return the paths of the files that an engine opens, by role."""
+        return {role: self.folder / file.path for role, file in self.manifest.files_of(engine).items()}
+
 
 class EngineLearner:
     """Trains one user after the other, with the same engine and the same bits as a native client, and evaluates models.
@@ -140,8 +144,7 @@ class EngineLearner:
 
     @cached_property
     def _model(self) -> RememberedFeatures:
-        paths = {role: self._data.folder / file.path for role, file in self._choice.files(self._manifest).items()}
-        return open_remembering(self._manifest, paths, choice=self._choice)
+        return open_remembering(self._manifest, self._data.paths_of(self._choice.maker.opens), choice=self._choice)
 
     @cached_property
     def _scorer(self) -> HeldOutScorer:
@@ -200,8 +203,8 @@ class TogetherError(FedbusError):
     code = "together_unavailable"
 
 
-class CrowdLearner(EngineLearner):
-    """Trains many users in one call. That is faster for small models, but rounds differently.
+class ManyUsersLearner(EngineLearner):
+    """Trains many users in one call, for ``--together``. That is faster for small models, but rounds differently.
 
     Raises:
         TogetherError: the artifacts have no files for it.
@@ -224,15 +227,14 @@ class CrowdLearner(EngineLearner):
         """Return how many users it trains in one call. It is 1 for a large model, and for personal models."""
         if spec.has_personal_models:
             return 1
-        return self._crowd.most_users(spec.batch_size or 1 + spec.augmentations)
+        return self._many_users_engine.most_users(spec.batch_size or 1 + spec.augmentations)
 
     @cached_property
-    def _crowd(self) -> ManyUsersEngine:
+    def _many_users_engine(self) -> ManyUsersEngine:
         # Imported here, because onnx loads slowly.
         from fedbus.artifacts.engines.many_users import ManyUsersEngine
 
-        files = {role: self._data.folder / file.path for role, file in self._manifest.files_of(STEP).items()}
-        return ManyUsersEngine(self._manifest, files)
+        return ManyUsersEngine(self._manifest, self._data.paths_of(STEP))
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""
@@ -244,7 +246,10 @@ class CrowdLearner(EngineLearner):
             group = tasks[start : start + size]
             try:
                 results = run_tasks(
-                    [self._inputs(task, shared) for task in group], self._task_type, self._crowd, time.monotonic
+                    [self._inputs(task, shared) for task in group],
+                    self._task_type,
+                    self._many_users_engine,
+                    time.monotonic,
                 )
             except FedbusError as error:
                 yield from (failed(task.user, error) for task in group)

@@ -34,7 +34,7 @@ from fedbus.agents.tools.simulation.copied_sources import CopiedSources
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
 from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
-from fedbus.agents.tools.simulation.learner import CrowdLearner, EngineLearner, RunData
+from fedbus.agents.tools.simulation.learner import EngineLearner, ManyUsersLearner, RunData
 from fedbus.agents.tools.simulation.run import Restart, SimulatedRun
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
@@ -147,7 +147,7 @@ def simulate(
     if options.train is not None:
         learner: EngineLearner = CustomLearner(data, options.train, keeps_states=config.asynchronous is None)
     else:
-        learner = CrowdLearner(data) if options.together else EngineLearner(data)
+        learner = ManyUsersLearner(data) if options.together else EngineLearner(data)
     with Elastic(learner, options.workers or available_cores()) as crew:
         simulation = SimulatedRun(
             log,

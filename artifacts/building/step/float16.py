@@ -66,26 +66,47 @@ def _read_ids_directly(graph: GraphProto) -> None:
 
 def _float32_nodes(graph: GraphProto) -> list[NodeProto]:
     """Return the nodes that must compute in float32."""
-    loss = {node.name for node in needed_nodes(graph.node, [names.LOSS])} & {
-        node.name for node in _after(graph, names.OUTPUTS)
-    }
-    scaled = _scaled_gradient(graph)
-    update = {node.name for value in scaled for node in _after(graph, value)}
-    if scaled:
-        # The update of running statistics depends on the features, but not on the gradient.
-        in_gradient = {node.name for value in scaled for node in needed_nodes(graph.node, [value])}
-        updating = {node.name for node in needed_nodes(graph.node, [names.NEW_PARAMETERS])} - in_gradient
-        update |= updating & {node.name for node in _after(graph, names.FEATURES)}
+    loss_and_update = (_needed_for(graph, names.LOSS) & _depending_on(graph, names.OUTPUTS)) | _update_nodes(graph)
     constants = {tensor.name: tensor for tensor in graph.initializer}
     return [
         node
         for node in graph.node
-        if node.name in loss | update
+        if node.name in loss_and_update
         or node.op_type in _FLOAT32_OPERATORS
         or (node.op_type == "Cast" and attributes_of(node)["to"] in _INTEGERS)
         or _adds_at_indices(node)
         or _is_over_batch(node, constants)
     ]
+
+
+def _update_nodes(graph: GraphProto) -> set[str]:
+    """Return the names of the nodes that update parameters, optimizer state and running statistics."""
+    gradient = _scaled_gradient(graph)
+    if gradient is None:
+        return set()
+    # The update of running statistics depends on the features, but not on the gradient.
+    beside_gradient = _needed_for(graph, names.NEW_PARAMETERS) - _needed_for(graph, gradient)
+    return _depending_on(graph, gradient) | (beside_gradient & _depending_on(graph, names.FEATURES))
+
+
+def _scaled_gradient(graph: GraphProto) -> str | None:
+    """Return the name of the gradient before the division by GRADIENT_SCALE, or None if the graph has no gradient."""
+    scales = {
+        tensor.name
+        for tensor in graph.initializer
+        if tensor.data_type == TensorProto.FLOAT
+        and not tensor.dims
+        and numpy_helper.to_array(tensor) == 1 / GRADIENT_SCALE
+    }
+    divisions = [
+        node
+        for node in needed_nodes(graph.node, [names.NEW_PARAMETERS])
+        if node.op_type == "Mul" and scales & {*node.input}
+    ]
+    if not divisions:
+        return None
+    # The model itself may multiply by the same number, but only before the gradient is complete.
+    return next((name for name in divisions[-1].input if name not in scales), None)
 
 
 def _adds_at_indices(node: NodeProto) -> bool:
@@ -100,28 +121,16 @@ def _is_over_batch(node: NodeProto, constants: Mapping[str, TensorProto]) -> boo
     return 0 in numpy_helper.to_array(constants[node.input[1]])
 
 
-def _scaled_gradient(graph: GraphProto) -> list[str]:
-    """Return the name of the gradient before the division by GRADIENT_SCALE, or [] for a graph without a gradient."""
-    scales = {
-        tensor.name
-        for tensor in graph.initializer
-        if tensor.data_type == TensorProto.FLOAT
-        and not tensor.dims
-        and numpy_helper.to_array(tensor) == 1 / GRADIENT_SCALE
-    }
-    scaled = [
-        node
-        for node in needed_nodes(graph.node, [names.NEW_PARAMETERS])
-        if node.op_type == "Mul" and scales & {*node.input}
-    ]
-    return [name for node in scaled[-1:] for name in node.input if name not in scales]
+def _needed_for(graph: GraphProto, value: str) -> set[str]:
+    """Return the names of the nodes that compute a value."""
+    return {node.name for node in needed_nodes(graph.node, [value])}
 
 
-def _after(graph: GraphProto, value: str) -> list[NodeProto]:
-    """Return the nodes that depend on a value, in order."""
-    dependent, nodes = {value}, []
+def _depending_on(graph: GraphProto, value: str) -> set[str]:
+    """Return the names of the nodes that depend on a value."""
+    dependent, nodes = {value}, set()
     for node in graph.node:
         if dependent & {*node.input}:
             dependent |= {*node.output}
-            nodes.append(node)
+            nodes.add(node.name)
     return nodes

@@ -42,7 +42,7 @@ def wide() -> BaseModel:
 @pytest.fixture(scope="module")
 def built(wide: BaseModel, tmp_path_factory: pytest.TempPathFactory) -> Built:
     folder = tmp_path_factory.mktemp("int8")
-    build_artifacts(wide, BuildOptions("last-1", engines=(STEP,), prefix="int8"), folder, command="test")
+    build_artifacts(wide, BuildOptions("last-1", engines=(STEP,), backbone_dtype="int8"), folder, command="test")
     return load_manifest(folder), folder
 
 
@@ -119,7 +119,9 @@ def test_an_int8_backbone_does_not_affect_the_exported_model(wide: BaseModel, bu
 
 def test_linear_layers_on_vectors_are_quantized_too(tmp_path: Path) -> None:
     model = perceptron(torch.nn.Linear(6, 80), torch.nn.Tanh(), torch.nn.Linear(80, 8, bias=False))
-    manifest = build_artifacts(model, BuildOptions("3.*", engines=(STEP,), prefix="int8"), tmp_path, command="test")
+    manifest = build_artifacts(
+        model, BuildOptions("3.*", engines=(STEP,), backbone_dtype="int8"), tmp_path, command="test"
+    )
     # The trained part has no frozen weights.
     assert "weights" not in manifest.files
     assert optimized_operators(tmp_path / "prefix.onnx", tmp_path).count("MatMulIntegerToFloat") == 2
@@ -144,7 +146,7 @@ def test_int8_products_of_adjacent_weights_and_any_activations_fit_into_16_bits(
 @pytest.mark.parametrize("activation", [torch.nn.GELU(), torch.nn.ReLU(), torch.nn.Tanh()])
 def test_activations_of_any_range_are_quantized_closely(activation: torch.nn.Module, tmp_path: Path) -> None:
     model = perceptron(torch.nn.Linear(6, 80), activation, torch.nn.Linear(80, 8))
-    build_artifacts(model, BuildOptions("3.*", engines=(STEP,), prefix="int8"), tmp_path, command="test")
+    build_artifacts(model, BuildOptions("3.*", engines=(STEP,), backbone_dtype="int8"), tmp_path, command="test")
     manifest = load_manifest(tmp_path)
     exact, small = engine_of(manifest, tmp_path, "exact_prefix"), engine_of(manifest, tmp_path)
     for size in (0.01, 1, 100):
@@ -159,14 +161,16 @@ def test_a_reduced_format_without_a_frozen_backbone_is_rejected(tmp_path: Path) 
         (ORT_TRAINING, ExportError, "only files for the engine 'step'"),
     ):
         with pytest.raises(error, match=reason):
-            build_artifacts(model, BuildOptions("full", engines=(engine,), prefix="int8"), tmp_path, command="test")
+            build_artifacts(
+                model, BuildOptions("full", engines=(engine,), backbone_dtype="int8"), tmp_path, command="test"
+            )
     assert not list(tmp_path.iterdir())
 
 
 def test_weights_beyond_the_range_of_float16_are_rejected(tmp_path: Path) -> None:
     first = torch.nn.Linear(6, 8)
     first.weight.data[0, 0] = 70_000
-    options = BuildOptions("2.*", engines=(STEP,), prefix="float16")
+    options = BuildOptions("2.*", engines=(STEP,), backbone_dtype="float16")
     with pytest.raises(SelfCheckError, match="the frozen layers as float16 differ"):
         build_artifacts(perceptron(first, torch.nn.ReLU()), options, tmp_path, command="test")
 

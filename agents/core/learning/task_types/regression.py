@@ -1,7 +1,10 @@
-"""Estimation of a quantity, such as a price, from vectors. A label is the nearest level of the quantity.
+"""Estimate a quantity, such as a price, from vectors.
 
-The levels are the classes of the dataset, so that events, engines and the gateway's checks are those of classifiers.
-The price is that labels are rounded to a level.
+A level is one of the values that a label can have. The levels are the classes of the dataset, in ascending order, so
+that events, engines and the gateway's checks are those of classifiers. The drawback is that each label is rounded to
+the nearest level.
+
+A range is a group of neighbouring levels. Results by class are reported by range, because there can be many levels.
 """
 
 from __future__ import annotations
@@ -45,7 +48,11 @@ class Regression(Vectors):
         self._ranges = range_indices(model.classes)
 
     def output_slice(self, outputs: NDArray[np.float32]) -> NDArray[np.float32]:
-        """Return the outputs for the first and the last level, from which the estimates follow."""
+        """Return the outputs for the first and the last level.
+
+        An output is the negative squared distance of the estimate from a level. The distances from two levels determine
+        the estimate, so the other outputs are not needed.
+        """
         return outputs[:, [0, -1]]
 
     def predictions(self, outputs: NDArray[np.float32]) -> NDArray[np.int64]:

@@ -10,6 +10,7 @@ from typing import Literal, get_args
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.rounds.aggregation import MakeModel
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
@@ -20,6 +21,9 @@ Role = Literal["labeller", "dispatcher", "gateway", "aggregator", "evaluator"]
 ROLES: tuple[Role, ...] = get_args(Role)
 Objects = Mapping[str, bytes]
 """Content of objects by SHA-256."""
+EventOrReason = Payload | MakeModel | str | None
+"""The event that the rules give in place of a recorded one. If they give none, it is the reason as a text, None, or
+``MakeModel`` if the aggregator would make the round's model instead."""
 
 
 @dataclass(frozen=True)

@@ -36,7 +36,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.driver import Driver, without_waiting
-from fedbus.agents.tools.analysis.replay.outcome import Objects, Replay, find_object
+from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Objects, Replay, find_object
 from fedbus.bus import interface
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
 from fedbus.bus.interface import JSON_TYPE, reference_to
@@ -129,10 +129,10 @@ class DispatcherReplay:
         self._driver = DryRun(_RecordedObjects(objects))
         self._tasks: dict[tuple[int, str], TaskAssigned] = {}
 
-    def check(self, stored: Stored, outcome: Replay) -> object:
+    def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
         """If the dispatcher published this event, repeat its decision from the earlier events."""
         data = stored.event.data
-        expected: object = data
+        expected: EventOrReason = data
         if self._is_own(data):
             expected = self._task(data) if isinstance(data, TaskAssigned) else self._expected(stored, outcome)
             outcome.expect(stored, "dispatcher", f"the event {data.TYPE}", expected)
@@ -218,10 +218,10 @@ class AggregatorReplay:
         self._driver = DryRun(_RecordedObjects(objects))
         self._events: dict[RoundAggregation, list[Stored]] = {}
 
-    def check(self, stored: Stored, outcome: Replay) -> object:
+    def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
         """If the aggregator published this event, repeat its decision from the round's earlier events."""
         data = stored.event.data
-        expected: object = data
+        expected: EventOrReason = data
         self._driver.time = stored.event.time or stored.time
         if AGGREGATOR in data.PUBLISHERS and isinstance(data, RoundPayload) and not isinstance(data, UpdateRejected):
             expected = self._check_decision(data, stored, outcome)
@@ -235,9 +235,9 @@ class AggregatorReplay:
                 aggregation.release()
         return expected
 
-    def _check_decision(self, data: RoundPayload, stored: Stored, outcome: Replay) -> object:
+    def _check_decision(self, data: RoundPayload, stored: Stored, outcome: Replay) -> EventOrReason:
         aggregation, what = self.run.round(data.round), f"the decision on round {data.round}"
-        expected: object
+        expected: EventOrReason
         match data:
             case ModelPublished():
                 return self._check_model(data, aggregation, stored, outcome)
@@ -273,7 +273,7 @@ class AggregatorReplay:
                 state.fold(stored)
         return state
 
-    def _failure(self, data: RoundFailed, aggregation: RoundAggregation) -> object:
+    def _failure(self, data: RoundFailed, aggregation: RoundAggregation) -> EventOrReason:
         """Repeat a failure with a code. The strategy must fail with the same code, but may give another reason."""
         state, failed = aggregation.state, f"it failed with {data.code}"
         if state.plan is None:
@@ -338,7 +338,7 @@ def state_digest(data: ModelPublished | RoundPlanned) -> str | None:
     return None if data.server_state is None else data.server_state.sha256
 
 
-def _with_reason(decided: object, recorded: Payload, key: Callable[[RoundFailed], object]) -> object:
+def _with_reason(decided: EventOrReason, recorded: Payload, key: Callable[[RoundFailed], object]) -> EventOrReason:
     """Return a decision. If it is a failure with the same ``key`` as a recorded one, it gets the recorded reason."""
     if isinstance(decided, RoundFailed) and isinstance(recorded, RoundFailed) and key(decided) == key(recorded):
         return decided.model_copy(update={"reason": recorded.reason})

@@ -20,8 +20,8 @@ from fedbus.agents.core.client_protocol.upload_rules import (
     UpdateRefusedError,
     check_metrics,
     check_state,
+    check_values,
     submission,
-    validate_update,
 )
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_answers, settle
@@ -40,7 +40,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.tools.analysis.replay.outcome import Objects, Replay, parameters_of
+from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Objects, Replay, parameters_of
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
@@ -120,10 +120,10 @@ class GatewayReplay:
         self._runs = Runs()
         self._tasks: dict[TaskKey, tuple[TaskAssigned, Expected | None]] = {}
 
-    def check(self, stored: Stored, outcome: Replay) -> object:
+    def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
         """Repeat the decision on an update, if this event is one."""
         data = stored.event.data
-        decided: object = data
+        decided: EventOrReason = data
         match data:
             case UpdateSubmitted():
                 decided = self._decision(data)
@@ -153,11 +153,10 @@ class GatewayReplay:
         try:
             if state is not None:
                 check_state(state, expected)
-            if update is None:
-                check_metrics(data.metrics, expected)
-            else:
+            check_metrics(data.metrics, expected)
+            if update is not None:
                 # The digest of the update was checked when the recording was read.
-                norm = _norm(validate_update(update, data.metrics, expected), data.norm)
+                norm = _norm_to_expect(check_values(update, expected), data.norm)
         except UpdateRefusedError as error:
             return f"{error.code}: {error.message}"
         return submission(
@@ -172,7 +171,7 @@ class GatewayReplay:
         )
 
 
-def _norm(replayed: float, recorded: float | None) -> float | None:
+def _norm_to_expect(replayed: float, recorded: float | None) -> float | None:
     """Return the recorded norm if it agrees with the replayed one. Older gateways did not record it."""
     is_same = recorded is None or math.isclose(replayed, recorded, rel_tol=NORM_TOLERANCE)
     return recorded if is_same else replayed
@@ -195,7 +194,7 @@ class EvaluatorReplay:
         self._models = {0: started.base_model.sha256}
         self._base: ModelScores | None = None
 
-    def check(self, stored: Stored, outcome: Replay) -> object:
+    def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
         """Compare an evaluation with the scores of its models."""
         data = stored.event.data
         if isinstance(data, ModelPublished):
@@ -249,10 +248,10 @@ class EvaluatorReplay:
         scores = self._held_out(parameters)
         if _is_close(scores.loss, recorded.loss):
             scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)
-        return dataclasses.replace(scores, halves=_halves(scores.halves, recorded.halves))
+        return dataclasses.replace(scores, halves=_halves_to_expect(scores.halves, recorded.halves))
 
 
-def _halves(replayed: Halves | None, recorded: Halves | None) -> Halves | None:
+def _halves_to_expect(replayed: Halves | None, recorded: Halves | None) -> Halves | None:
     """Return the recorded scores on the two halves of the held-out examples, if they agree with the replayed ones.
 
     Older evaluators did not record them.

@@ -17,7 +17,7 @@ from fedbus.agents.core.client_protocol.upload_rules import (
     UpdateRefusedError,
     check_metrics,
     check_size,
-    check_update,
+    check_values,
     validate_upload,
 )
 from fedbus.agents.core.learning.encodings import encode_update
@@ -72,17 +72,17 @@ def test_the_gateways_limit_for_updates_applies() -> None:
 
 
 def test_a_run_that_clips_accepts_any_finite_norm() -> None:
-    check_update(np.full(4, 1e6, "<f4").tobytes(), expected(norm=1.0, over="clip"))
+    check_values(np.full(4, 1e6, "<f4").tobytes(), expected(norm=1.0, over="clip"))
     with pytest.raises(UpdateRefusedError) as caught:
-        check_update(np.full(4, np.inf, "<f4").tobytes(), expected(norm=1.0, over="clip"))
+        check_values(np.full(4, np.inf, "<f4").tobytes(), expected(norm=1.0, over="clip"))
     assert caught.value.code == "nonfinite"
 
 
 def test_an_update_may_have_the_maximum_norm_but_not_more() -> None:
     data = encode_update(np.array([3, 0, 0, 4], np.float32), "float32")
-    check_update(data, expected(norm=5.0))
+    check_values(data, expected(norm=5.0))
     with pytest.raises(UpdateRefusedError) as caught:
-        check_update(data, expected(norm=4.999))
+        check_values(data, expected(norm=4.999))
     assert caught.value.code == "norm"
 
 
@@ -97,7 +97,7 @@ def test_an_update_with_a_huge_value_is_rejected(users: int, value: float, place
     delta = np.zeros(4, np.float32)
     delta[places] = value
     with pytest.raises(UpdateRefusedError) as caught:
-        check_update(delta.tobytes(), bounded(users))
+        check_values(delta.tobytes(), bounded(users))
     assert caught.value.code == "magnitude"
 
 
@@ -107,10 +107,10 @@ def test_values_may_have_the_rounds_maximum_but_not_the_next_float(users: int, s
     limits = bounded(users)
     assert limits.largest_value is not None
     edge = np.full(4, sign * limits.largest_value, np.float32)
-    assert check_update(edge.tobytes(), limits) == pytest.approx(2 * limits.largest_value)
+    assert check_values(edge.tobytes(), limits) == pytest.approx(2 * limits.largest_value)
     edge[3] = np.nextafter(edge[3], np.float32(sign * np.inf))
     with pytest.raises(UpdateRefusedError) as caught:
-        check_update(edge.tobytes(), limits)
+        check_values(edge.tobytes(), limits)
     assert caught.value.code == "magnitude"
 
 
@@ -124,7 +124,7 @@ def test_values_may_have_the_rounds_maximum_but_not_the_next_float(users: int, s
 )
 def test_an_invalid_update_is_rejected_with_the_code_of_its_error(encoding: str, data: bytes, code: str) -> None:
     with pytest.raises(UpdateRefusedError) as caught:
-        check_update(data, expected(encoding=encoding))
+        check_values(data, expected(encoding=encoding))
     assert caught.value.code == code
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched, Rejected, plurals
+from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched, Rejected, plurals_of_word
 from fedbus.data.class_names import make_unique
 from tests.imagenet_names import CRANES, imagenet_like_names
 
@@ -94,7 +94,7 @@ def test_a_shared_name_is_ambiguous_and_unique_with_its_id(answer: str):
 def test_a_class_in_singular_or_plural_is_never_another_class(index: int, in_plural: bool):
     for synonym in CLASSES[index].split(", "):
         *before, last = synonym.split()
-        for form in plurals(last) if in_plural else {last}:
+        for form in plurals_of_word(last) if in_plural else {last}:
             answer = " ".join([*before, form])
             verdict = MATCHER.match(answer)
             named = (verdict.index,) if isinstance(verdict, Matched) else verdict.candidates
