@@ -1,6 +1,6 @@
 """Estimate how long a run still takes, from its pace so far.
 
-``browser_client/src/runs/timing.ts`` does the same for the dashboard. ``tests/vectors/run_views.json`` has the expected
+``browser_client/src/runs/pace.ts`` does the same for the dashboard. ``tests/vectors/run_views.json`` has the expected
 results for both.
 """
 

@@ -253,25 +253,6 @@ def _mean_matrix(extent: int, count: int) -> Tensor:
     return ((start <= value) & (value < end)) / (end - start)
 
 
-# Decompositions from torch. Those in _OWN take precedence.
-_REGISTERED = get_decompositions(
-    (
-        aten.native_group_norm,
-        aten.native_group_norm_backward,
-        aten.embedding_dense_backward,
-        aten.nll_loss_backward,
-        aten._softmax_backward_data,
-        aten._log_softmax_backward_data,
-        aten.native_batch_norm_backward,
-        aten.tanh_backward,
-        aten.sigmoid_backward,
-        aten.select_backward,
-        aten.gelu_backward,
-        aten.slice_backward,
-    )
-)
-
-
 def _threshold_backward(gradient: Tensor, images: Tensor, threshold: float) -> Tensor:
     """Return the gradient of a ReLU as a product, which is several times faster than the operator ``Where``."""
     return gradient * (images > threshold).to(gradient.dtype)
@@ -351,6 +332,23 @@ def _slice_backward(gradient: Tensor, extents: Sequence[int], axis: int, start: 
     return pad(gradient, [0, 0] * (len(extents) - axis % len(extents) - 1) + [before, after])
 
 
+# Decompositions from torch. Those in _OWN take precedence.
+_REGISTERED = get_decompositions(
+    (
+        aten.native_group_norm,
+        aten.native_group_norm_backward,
+        aten.embedding_dense_backward,
+        aten.nll_loss_backward,
+        aten._softmax_backward_data,
+        aten._log_softmax_backward_data,
+        aten.native_batch_norm_backward,
+        aten.tanh_backward,
+        aten.sigmoid_backward,
+        aten.select_backward,
+        aten.gelu_backward,
+        aten.slice_backward,
+    )
+)
 _OWN = {
     aten.slice_backward.default: _slice_backward,
     aten.var_mean.correction: _variance_and_mean,

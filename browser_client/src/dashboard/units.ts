@@ -1,7 +1,7 @@
 /** Show vectors as the rows of the table that they were made from: numbers, dates and words in the original columns. */
 import type { Scaling, TableSchema } from '../schemas/generated/tables';
 import { type Column, widthOf } from '../tables/encode';
-import { MS_PER_DAY, timeOf } from '../tables/notation';
+import { MS_PER_DAY, timeOf } from '../tables/dates';
 import { NONE } from './format';
 
 /** How a run's examples were made from a table. Each part is null if it is unknown. */

@@ -1,25 +1,6 @@
-/**
- * Measures how long rounds took, explains why one took longer than others, and estimates how long a run still takes.
- * The estimate must be the same as Python's in tests/vectors/run_views.json. With simulated devices, a round can take
- * hours of virtual time.
- */
-import { SHORTEST_PAUSE_S } from '../schemas/generated/events';
-import { countedUpdates, isCounted, phaseOf, type RoundView, type TaskView } from './round_view';
-import type { RunView } from './run_view';
-
-/** Format seconds in at most two units: "1 h 5 min". */
-export function duration(seconds: number): string {
-  const whole = Math.max(0, Math.round(seconds));
-  if (whole < 60) return `${whole} s`;
-  if (whole < 3_600) return `${Math.floor(whole / 60)} min ${whole % 60} s`;
-  if (whole < 86_400) return `${Math.floor(whole / 3_600)} h ${Math.floor((whole % 3_600) / 60)} min`;
-  return `${Math.floor(whole / 86_400)} d ${Math.floor((whole % 86_400) / 3_600)} h`;
-}
-
-/** Like `duration`, but in seconds up to two minutes, with one decimal below ten seconds: "9.9 s", "2 min 15 s". */
-export function formatSeconds(seconds: number): string {
-  return seconds >= 120 ? duration(seconds) : `${seconds.toFixed(seconds >= 10 ? 0 : 1)} s`;
-}
+/** Measures how long rounds took, and explains why one took longer than others. */
+import { formatSeconds } from './durations';
+import { isCounted, type RoundView, type TaskView } from './round_view';
 
 /** The stages of a round, in order. */
 export const STAGES = ['planning', 'training', 'aggregation', 'evaluation'] as const;
@@ -153,61 +134,4 @@ export function median(values: readonly number[]): number | null {
   const middle = sorted.length >> 1;
   if (sorted.length === 0) return null;
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
-}
-
-/** The expected seconds to the end of the newest planned round and to the last model of the run. Null means unknown. */
-export interface TimeLeft {
-  readonly round: number | null;
-  readonly run: number | null;
-}
-
-/**
- * Return the expected time that the newest round and the run still take. The first updates give the pace of a round.
- * Later rounds are expected to take as long as the latest finished one, or as the open one if that is faster, because
- * the first is often much slower. Pauses do not count.
- */
-export function timeLeft(view: RunView, now: number): TimeLeft {
-  // A round can be requested while the one before it is open, so the newest planned one counts.
-  const planned = [...view.rounds.values()].filter(({ planned_at }) => planned_at !== null);
-  const rounds = planned.sort((a, b) => b.round - a.round);
-  const [newest] = rounds;
-  if (view.finished_at !== null || newest === undefined) return { round: null, run: null };
-  const finished = rounds.find((round) => roundSeconds(round) !== null);
-  const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
-  const inRound = roundLeft(newest, now, clients);
-  if (finished === undefined) return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
-  const begun = (secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0) - newest.paused_s;
-  const usual = Math.min(roundSeconds(finished)! - finished.paused_s, begun + (inRound ?? Infinity));
-  const rest = roundSeconds(newest) !== null ? 0 : (inRound ?? Math.max(0, usual - begun));
-  return { round: inRound, run: rest + usual * (view.rounds_planned - newest.round) };
-}
-
-/**
- * Return the expected seconds until an open round has its quorum, or null before any update and in a pause.
- * `clients` is the number of clients that have worked in the round.
- */
-function roundLeft(round: RoundView, now: number, clients: number): number | null {
-  const done = countedUpdates(round);
-  const missing = round.quorum - done;
-  if (phaseOf(round) !== 'open' || done === 0 || round.counted_at === null) return null;
-  if (missing <= 0) return 0;
-  const elapsed = (now - Date.parse(round.planned_at!)) / 1_000 - round.paused_s;
-  const waited = (now - Date.parse(round.counted_at)) / 1_000;
-  // The clients work at the same time. When the first of them is done, the others usually are almost done.
-  const betweenUpdates = (elapsed - waited) / Math.max(done, clients);
-  if (waited > SHORTEST_PAUSE_S + 2 * betweenUpdates * Math.max(1, clients)) return null;
-  const atThisPace = missing * betweenUpdates - waited;
-  // If the next update is late, that value falls and this one rises. It assumes that all missing updates come now.
-  return Math.max(atThisPace, (missing * elapsed) / (done + missing));
-}
-
-/** Format an expected duration, rounded up: "about 40 s", "about 9 min" or "about 1 h 20 min". */
-export function about(seconds: number): string {
-  const tens = Math.max(1, Math.ceil(seconds / 10));
-  if (tens < 9) return `about ${10 * tens} s`;
-  const minutes = Math.ceil(seconds / 60);
-  if (minutes < 60) return `about ${minutes} min`;
-  const rounded = 10 * Math.ceil(minutes / 10);
-  const rest = rounded % 60;
-  return `about ${Math.floor(rounded / 60)} h${rest === 0 ? '' : ` ${rest} min`}`;
 }

@@ -3,7 +3,8 @@ import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
 import { decodeFile } from '../texts/encode';
 import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
-import { findDayFirst, findDecimal, MS_PER_DAY, type Notation, numberOf, timeOf, withoutUnit } from './notation';
+import { findDayFirst, MS_PER_DAY, timeOf } from './dates';
+import { findDecimal, type Notation, numberOf, withoutUnit } from './notation';
 
 /** A row in the notation of this page. The label is empty if the file has none. */
 export interface LabelledRow {

@@ -1,7 +1,8 @@
 /** Convert the cells of a row into the values of an example. Mirrors data/tables/columns.py. */
 import { GAPS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/safetensors';
-import { daysOf, MS_PER_DAY, type Notation, numberOf, PLAIN, timeOf, withoutUnit } from './notation';
+import { daysOf, MS_PER_DAY, timeOf } from './dates';
+import { type Notation, numberOf, PLAIN, withoutUnit } from './notation';
 
 export type Column = TableSchema['columns'][number];
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { errorText, metricOf, thingsOf } from '../../src/dashboard/metric';
 import { spreadOf } from '../../src/dashboard/pages/sweep';
 import { expectedExamples, type RunStart, trainsOnAll } from '../../src/runs/settings_table';
-import { about } from '../../src/runs/timing';
+import { about } from '../../src/runs/durations';
 import { vectors } from '../vectors';
 
 const cases = vectors<{

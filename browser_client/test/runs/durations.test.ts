@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { duration, formatSeconds } from '../../src/runs/timing';
+import { duration, formatSeconds } from '../../src/runs/durations';
 
 test('durations have at most two units', () => {
   expect([5, 65, 3_700, 90_000].map(duration)).toEqual(['5 s', '1 min 5 s', '1 h 1 min', '1 d 1 h']);

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { about, type TimeLeft, timeLeft } from '../../src/runs/timing';
+import { about } from '../../src/runs/durations';
+import { type TimeLeft, timeLeft } from '../../src/runs/pace';
 import { accuracyByRound, currentRound, foldProgress, newRunView, type RunView } from '../../src/runs/run_view';
 import { vectors } from '../vectors';
 import { foldStored, runJson, shownOf, type StoredEvent } from './views';

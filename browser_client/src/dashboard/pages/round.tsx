@@ -12,14 +12,8 @@ import {
 } from '../../runs/round_view';
 import { ownAccuracyByRound } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
-import {
-  computationStart,
-  explainRound,
-  formatSeconds,
-  secondsBetween,
-  secondsByStage,
-  STAGES,
-} from '../../runs/timing';
+import { formatSeconds } from '../../runs/durations';
+import { computationStart, explainRound, secondsBetween, secondsByStage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
 import { ageOf, quantity, stateOf, toSignificant } from '../format';
 import { errorText, metricOf, thingsOf } from '../metric';

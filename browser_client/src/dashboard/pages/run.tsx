@@ -10,7 +10,9 @@ import {
   roundsDone,
   type RunView,
 } from '../../runs/run_view';
-import { about, duration, formatSeconds, roundSeconds, timeLeft, usualSeconds } from '../../runs/timing';
+import { about, duration, formatSeconds } from '../../runs/durations';
+import { timeLeft } from '../../runs/pace';
+import { roundSeconds, usualSeconds } from '../../runs/timing';
 import { useDetails, useModel, useRunName, useSections } from '../context';
 import {
   capital,

@@ -1,7 +1,7 @@
 /** The runs that the gateway lists, newest first, and the recordings that the person opens from files. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { duration } from '../../runs/timing';
+import { duration } from '../../runs/durations';
 import type { RunLine } from '../../schemas/generated/gateway';
 import { useModel } from '../context';
 import { capital, counted, quantity, roundName } from '../format';

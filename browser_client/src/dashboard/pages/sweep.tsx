@@ -1,7 +1,7 @@
 /** A sweep, live: its progress, a row of results for each combination of settings, and links to the finished runs. */
 import { Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { duration } from '../../runs/timing';
+import { duration } from '../../runs/durations';
 import type { SweepEntry, SweepRun, SweepState } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { capital, NONE, quantity } from '../format';

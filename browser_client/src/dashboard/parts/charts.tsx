@@ -6,7 +6,7 @@ import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
 import type { RunView } from '../../runs/run_view';
-import { duration, formatSeconds } from '../../runs/timing';
+import { duration, formatSeconds } from '../../runs/durations';
 import type { Score } from '../../schemas/generated/events';
 import { capital, toDecimals } from '../format';
 import { metricOf, thingsOf } from '../metric';

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { GatewayError } from '../../gateway/api';
-import { duration } from '../../runs/timing';
+import { duration } from '../../runs/durations';
 import { currentRound, type RunView } from '../../runs/run_view';
 import { record, text } from '../../schemas/checks';
 import { useModel } from '../context';
