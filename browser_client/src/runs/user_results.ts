@@ -1,7 +1,7 @@
 /**
- * The accuracy for each user with the base model and with the newest model, and its summary. Mirrors user_results.py
- * and user_summary.py in agents/core/views, which describe how it is measured. Both languages must produce the results
- * in tests/vectors/user_results.json.
+ * The accuracy for each user with the base model and with the newest model, and its summary. Mirrors
+ * agents/core/views/user_results.py, which describes how it is measured. Both must produce the results in
+ * tests/vectors/user_results.json.
  */
 import type { Check } from '../schemas/checks';
 import { REGRESSION } from '../schemas/generated/constants';
