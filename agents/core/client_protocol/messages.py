@@ -20,7 +20,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import Count, Loss, UpdateMetrics
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen, Name, Sha256, ShortText
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen, Name, Sha256, ShortText, optional
 
 T = TypeVar("T")
 PROTOCOL_VERSION = 1
@@ -90,22 +90,16 @@ class Hello(Frozen):
         description="GFLOP/s in float32 products of 256 × 256 matrices with the engine and threads that train; "
         "slow devices get tasks last, and idle clients back them up sooner",
     )
-    several: bool = Field(
-        default=False,
-        description="the client accepts a text frame with several messages as a JSON array",
-        exclude_if=lambda several: not several,
-    )
-    objects: bool = Field(
-        default=False,
-        description="the client accepts binary frames; each is an object that its next tasks need, so that it does not "
+    several: bool = optional(False, "the client accepts a text frame with several messages as a JSON array")
+    objects: bool = optional(
+        False,
+        "the client accepts binary frames; each is an object that its next tasks need, so that it does not "
         "have to download it",
-        exclude_if=lambda objects: not objects,
     )
-    methods: bool = Field(
-        default=False,
-        description="the client applies the settings of momentum, weight decay, proximal terms, control variates, "
+    methods: bool = optional(
+        False,
+        "the client applies the settings of momentum, weight decay, proximal terms, control variates, "
         "personal parameters and stragglers; fedbus's own clients need this for runs that have one of them",
-        exclude_if=lambda methods: not methods,
     )
 
 
@@ -116,9 +110,7 @@ class Ready(Frozen):
     """
 
     type: Literal["ready"] = "ready"
-    tasks: int = Field(
-        default=1, ge=1, le=MAX_SLOTS, description="number of additional tasks", exclude_if=lambda tasks: tasks == 1
-    )
+    tasks: int = optional(1, "number of additional tasks", ge=1, le=MAX_SLOTS)
 
 
 class ProgressMessage(Frozen):
@@ -251,12 +243,8 @@ class ErrorMessage(Frozen):
     type: Literal["error"] = "error"
     code: str = Field(max_length=32)
     message: ShortText
-    lease: LeaseId | None = Field(
-        default=None, description="the lease that the refused message named", exclude_if=lambda lease: lease is None
-    )
-    upload: UploadNumber | None = Field(
-        default=None, description="the upload that it named", exclude_if=lambda upload: upload is None
-    )
+    lease: LeaseId | None = optional(None, "the lease that the refused message named")
+    upload: UploadNumber | None = optional(None, "the upload that it named")
 
 
 ClientMessage = Annotated[

@@ -13,7 +13,7 @@ from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_v
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, optional
 
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
@@ -129,10 +129,8 @@ class AugmentationSpec(Frozen):
     )
     brightness: int = Field(default=20, ge=0, le=255, description="largest change of a pixel's value")
     contrast: int = Field(default=38, ge=0, le=255, description="largest change of the gain, in 1/256")
-    per_image: bool = Field(
-        default=False,
-        description="an image has the same copies in all rounds and runs, so that frozen layers run only once for each",
-        exclude_if=lambda per_image: not per_image,
+    per_image: bool = optional(
+        False, "an image has the same copies in all rounds and runs, so that frozen layers run only once for each"
     )
 
 

@@ -14,7 +14,7 @@ from typing import Annotated
 from pydantic import Field, StringConstraints, field_validator
 
 from fedbus.bus.schemas.payload import BULK
-from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin
+from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, optional
 from fedbus.data.tables.schema import Scaling, TableSchema
 
 PartitionName = Annotated[str, Field(max_length=128)]
@@ -30,15 +30,11 @@ class UserShard(Frozen):
     shard: Annotated[Ref, BULK] = Field(
         description="safetensors object with the user's examples as one tensor: images, vectors or tokens"
     )
-    clean: Annotated[Ref | None, BULK] = Field(
-        default=None,
-        description="only for hostile users with a backdoor: the object with their images before some got the patch",
-        exclude_if=lambda ref: ref is None,
+    clean: Annotated[Ref | None, BULK] = optional(
+        None, "only for hostile users with a backdoor: the object with their images before some got the patch"
     )
-    state: Annotated[Ref | RefWithin | None, BULK] = Field(
-        default=None,
-        description="only in forked runs: the user's state in the original run, with which the first task begins",
-        exclude_if=lambda ref: ref is None,
+    state: Annotated[Ref | RefWithin | None, BULK] = optional(
+        None, "only in forked runs: the user's state in the original run, with which the first task begins"
     )
 
 
@@ -55,30 +51,20 @@ class RunDataset(Frozen):
     truth: Ref | None = Field(
         default=None, description="JSON object: true class indices by user, for the labelling provider truth"
     )
-    partition: PartitionName | None = Field(
-        default=None,
-        description="how the examples were partitioned across users",
-        exclude_if=lambda partition: partition is None,
+    partition: PartitionName | None = optional(None, "how the examples were partitioned across users")
+    scaling: Scaling | None = optional(
+        None,
+        "mean and standard deviation by which the vectors were standardised; needed to use the model on new vectors",
     )
-    scaling: Scaling | None = Field(
-        default=None,
-        description="mean and standard deviation by which the vectors were standardised; needed to use the model on "
-        "new vectors",
-        exclude_if=lambda scaling: scaling is None,
-    )
-    table: TableSchema | None = Field(
-        default=None,
-        description="schema of the table from which the vectors were made; needed to use the model on new rows",
-        exclude_if=lambda table: table is None,
+    table: TableSchema | None = optional(
+        None, "schema of the table from which the vectors were made; needed to use the model on new rows"
     )
 
-    backdoor: int | None = Field(
-        default=None,
+    backdoor: int | None = optional(
+        None,
+        "only in runs with a backdoor: index of the class for which a model shall take images with the patch",
         ge=0,
         lt=10_000,
-        description="only in runs with a backdoor: index of the class for which a model shall take images with the "
-        "patch",
-        exclude_if=lambda target: target is None,
     )
 
     @field_validator("users")
@@ -108,8 +94,4 @@ class SiteUsers(Frozen):
     scaling: Scaling | None = Field(
         default=None, description="mean and standard deviation by which the vectors were standardised"
     )
-    table: TableSchema | None = Field(
-        default=None,
-        description="schema of the table from which the vectors were made",
-        exclude_if=lambda table: table is None,
-    )
+    table: TableSchema | None = optional(None, "schema of the table from which the vectors were made")

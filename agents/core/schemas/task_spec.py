@@ -13,7 +13,7 @@ from pydantic import BaseModel, BeforeValidator, Field
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LocalMethods, RunConfig, Select, Steps, TrainingSpec
 from fedbus.agents.core.schemas.setting import Declaration
 from fedbus.bus.schemas.payload import BULK, Document
-from fedbus.bus.schemas.values import Name, Ref, RoundNumber
+from fedbus.bus.schemas.values import Name, Ref, RoundNumber, optional
 
 
 def _ref_of_file(file: object) -> object:
@@ -53,20 +53,14 @@ class TaskSpec(LocalMethods):
     )
     base_model: Ref = Field(description="raw little-endian float32: trainable parameters to start from")
     kind: str = _as_in_run(RunConfig, "kind")
-    optimizer: Ref | None = Field(
-        default=None,
-        description="only in runs of older versions: ONNX graph with this round's learning rate",
-        exclude_if=lambda ref: ref is None,
-    )
+    optimizer: Ref | None = optional(None, "only in runs of older versions: ONNX graph with this round's learning rate")
     learning_rate: float = Field(gt=0, description="learning rate of this round")
     epochs: int = _as_in_run(TrainingSpec, "epochs", required=True)
     augmentations: int = _as_in_run(
         TrainingSpec, "augmentations", "augmented copies of each image, if there is no batch_size", required=True
     )
-    select: Select = Field(
-        default="mismatched",
-        description="labelled examples to train on: mismatched (prediction differs from label) or all",
-        exclude_if=lambda select: select == "mismatched",
+    select: Select = optional(
+        "mismatched", "labelled examples to train on: mismatched (prediction differs from label) or all"
     )
     batch_size: int | None = _as_in_run(
         TrainingSpec, "batch_size", "examples in a training step; null: one image with its augmented copies"
@@ -74,16 +68,13 @@ class TaskSpec(LocalMethods):
     augmentation: AugmentationSpec = _as_in_run(TrainingSpec, "augmentation")
     encoding: str = _as_in_run(TrainingSpec, "encoding", required=True)
     time_limit_s: float | None = _as_in_run(TrainingSpec, "time_limit_s")
-    has_control: bool = Field(
-        default=False,
-        description="true: clients correct their steps with control variates, as in SCAFFOLD (Karimireddy et al. 2020, "
+    has_control: bool = optional(
+        False,
+        "true: clients correct their steps with control variates, as in SCAFFOLD (Karimireddy et al. 2020, "
         "arXiv 1910.06378)",
-        exclude_if=lambda has_control: not has_control,
     )
-    control: Ref | None = Field(
-        default=None,
-        description="raw little-endian float32: the server's control variate; null with has_control: all zeros",
-        exclude_if=lambda ref: ref is None,
+    control: Ref | None = optional(
+        None, "raw little-endian float32: the server's control variate; null with has_control: all zeros"
     )
 
     @property

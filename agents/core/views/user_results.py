@@ -39,7 +39,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 
 MeasuredOn = Literal["held-back", "classes"]
 Floats = NDArray[np.float64]
@@ -316,35 +316,19 @@ class UserSummary(Frozen):
     users: int = Field(description="number of users that count")
     hostile: int = Field(description="number of hostile users, who do not count")
     unmeasured: int = Field(description="number of other users who do not count, as nothing was measured for them")
-    wrong_labels: float = Field(
-        default=0.0,
-        description="share of the held-back examples with a label made wrong on purpose, to simulate errors",
-        exclude_if=lambda share: not share,
+    wrong_labels: float = optional(
+        0.0, "share of the held-back examples with a label made wrong on purpose, to simulate errors"
     )
-    personal: bool = Field(
-        default=False,
-        description="true: after the run, each user has a personal model",
-        exclude_if=lambda personal: not personal,
-    )
+    personal: bool = optional(False, "true: after the run, each user has a personal model")
     better: int = Field(description="number of users whose accuracy is higher than with the base model")
     worse: int = Field(description="number of users whose accuracy is lower than with the base model")
     before: Distribution
     after: Distribution
-    alone: Distribution | None = Field(
-        default=None,
-        description="models that were trained on the examples of each user alone, if they were computed",
-        exclude_if=lambda alone: alone is None,
+    alone: Distribution | None = optional(
+        None, "models that were trained on the examples of each user alone, if they were computed"
     )
-    better_than_alone: int | None = Field(
-        default=None,
-        description="number of users for whom the run's model is better than their own",
-        exclude_if=lambda count: count is None,
-    )
-    worse_than_alone: int | None = Field(
-        default=None,
-        description="number of users for whom the run's model is worse than their own",
-        exclude_if=lambda count: count is None,
-    )
+    better_than_alone: int | None = optional(None, "number of users for whom the run's model is better than their own")
+    worse_than_alone: int | None = optional(None, "number of users for whom the run's model is worse than their own")
     lowest: tuple[UserAccuracy, ...] = Field(
         description=f"the tenth of the users with the lowest accuracy after the run, at most {MOST_LISTED}"
     )

@@ -18,7 +18,7 @@ from fedbus.agents.core.views.user_results import UserResults, UserSummary, summ
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 
 MeanAbsoluteError = Annotated[
     float | None,
@@ -81,11 +81,7 @@ class RoundReport(Frozen):
     evaluation_seconds: float | None = Field(default=None, description="from model.published to model.evaluated")
     model_sha256: str | None = None
     failed: str | None = Field(default=None, description="why the round ended without a model")
-    code: str | None = Field(
-        default=None,
-        description="error code of the failure, if it has one (see docs/errors.md)",
-        exclude_if=lambda code: code is None,
-    )
+    code: str | None = optional(None, "error code of the failure, if it has one (see docs/errors.md)")
 
 
 class FinalModel(Frozen):
@@ -190,9 +186,7 @@ class Report(Frozen):
     labels: LabelsReport | None = None
     per_class: tuple[ClassReport, ...] = ()
     confusion: Confusion | None = None
-    user_results: UserSummary | None = Field(
-        default=None, description="accuracy for each user", exclude_if=lambda results: results is None
-    )
+    user_results: UserSummary | None = optional(None, "accuracy for each user")
     time: TimeReport
 
     @property
