@@ -25,7 +25,7 @@ from fedbus.agents.tools.analysis.model_export import (
     write_model,
 )
 from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.cli.model import app
+from fedbus.agents.tools.cli.main import app
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
@@ -160,7 +160,7 @@ async def test_the_best_model_can_be_exported_and_exporting_a_worse_one_gives_a_
     monkeypatch.setenv("NATS_TOKEN", nats.settings.token.get_secret_value())
 
     async def export(*options: str) -> str:
-        arguments = ["export", unique_run, "-o", str(tmp_path / "out"), "--format", "raw", *options]
+        arguments = ["model", "export", unique_run, "-o", str(tmp_path / "out"), "--format", "raw", *options]
         result = await asyncio.to_thread(CliRunner().invoke, app, arguments)
         if result.exit_code:
             raise result.exception or AssertionError(result.output)
@@ -213,10 +213,12 @@ async def test_the_command_reports_a_format_that_is_not_possible(
         raise ModelExportError("LoRA cannot be merged into a layer")
 
     out = tmp_path / "out"
-    complete = await asyncio.to_thread(CliRunner().invoke, app, ["export", unique_run, "-o", str(out)])
+    complete = await asyncio.to_thread(CliRunner().invoke, app, ["model", "export", unique_run, "-o", str(out)])
     assert complete.exit_code == 0, complete.exception
     assert {path.name for path in out.iterdir()} >= {"model.safetensors", "inference.onnx", "parameters.f32"}
     monkeypatch.setattr("fedbus.agents.tools.analysis.model_export.whole_tensors", fail)
-    partial = await asyncio.to_thread(CliRunner().invoke, app, ["export", unique_run, "-o", str(tmp_path / "partial")])
+    partial = await asyncio.to_thread(
+        CliRunner().invoke, app, ["model", "export", unique_run, "-o", str(tmp_path / "partial")]
+    )
     assert "not exported as safetensors: LoRA cannot be merged into a layer" in partial.output
     assert {path.name for path in (tmp_path / "partial").iterdir()} == {"inference.onnx", "parameters.f32", "README.md"}
