@@ -24,8 +24,8 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.artifacts.model_input import class_settings
-from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
 from fedbus.data.fashion_mnist import CLASSES, DEFAULT_SOURCE, load_split
 

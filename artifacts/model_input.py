@@ -18,8 +18,8 @@ from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, Te
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import bounded, make_unique
 from fedbus.data.dataset import DatasetManifest, ExampleFormat
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
-from fedbus.data.file_access import read_text
 from fedbus.data.image_format import ImageFormat, Resizing, as_size
 from fedbus.data.images.processors import EXAMPLE, FILE_NAME, TIMM, ImageSteps, steps_of
 

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.selection import shuffled_batches
-from fedbus.artifacts.normalisation import to_pixel_values
+from fedbus.artifacts.pixels import to_pixel_values
 
 # Augmented copies of each misclassified image, as in the default task.
 COPIES = 6

@@ -27,8 +27,8 @@ from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, HELD_OUT
 from fedbus.artifacts.engines.learning_rate import with_learning_rate
 from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import parse_mode
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import DEFAULT_SOURCE, USERS, load_split

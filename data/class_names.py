@@ -11,9 +11,9 @@ from typing import Annotated, Protocol
 from pydantic import AfterValidator
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, ClassName
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import ClassNamesError, PreparationError
-from fedbus.data.file_access import read_text
-from fedbus.data.tables.marks import folded, plain_label, without_stop
+from fedbus.data.tables.spellings import folded, plain_label, without_stop
 from fedbus.data.wording import listed
 
 _HINT = "write one class name per line, or a JSON list, or a JSON object from index to name"

@@ -15,8 +15,8 @@ from fedbus.data.class_names import bounded, sorted_names
 from fedbus.data.dataset import DatasetManifest, ExampleFormat, ImageEntry, SkippedEntry, write_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, as_size
-from fedbus.data.tables.columns import positions_of
 from fedbus.data.tables.content import series_of
+from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import CategoryColumn, Scaling, TableSchema, YesNoColumn
 from fedbus.data.user_dataset import form_name
 from fedbus.data.wording import listed

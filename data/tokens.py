@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import SourceMissingError, TextError, importing
-from fedbus.data.file_access import read_text
 
 PADDING = -1
 """Marks the positions after the end of a short text to classify. Each model has its own token for them."""

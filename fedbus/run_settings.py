@@ -1,4 +1,8 @@
-"""The settings of runs as programs give them: keyword arguments, mappings, files or a ``RunConfig``."""
+"""The settings of runs as programs give them: keyword arguments, mappings, files or a ``RunConfig``.
+
+``run_of_arguments`` takes two steps. ``merge_arguments`` makes one ``Settings`` value of a function's arguments.
+``resolve_settings`` validates that value, and returns the run's config and sources.
+"""
 
 from __future__ import annotations
 
@@ -47,15 +51,13 @@ def run_of_arguments(config: Settings | None, settings: Mapping[str, Any], data:
         TypeError: ``config`` is combined with single settings, data or a model.
         FedbusError: a setting, the data or the model cannot be used.
     """
-    chosen = settings_of_arguments(config, settings, data, model)
+    chosen = merge_arguments(config, settings, data, model)
     if isinstance(chosen, Mapping) and isinstance(strategy := chosen.get("strategy"), type):
         chosen = {**chosen, "strategy": name_of(strategy)}
-    return run_of_settings(chosen)
+    return resolve_settings(chosen)
 
 
-def settings_of_arguments(
-    config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts
-) -> Settings:
+def merge_arguments(config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts) -> Settings:
     """Return the config, or the single settings with data and model. ``run_of_arguments`` explains the arguments."""
     if config is not None and settings:
         raise TypeError(f"pass a config or settings, not both: {', '.join(settings)}")
@@ -104,7 +106,7 @@ def _users_of(data: Dataset | str | os.PathLike[str]) -> Path:
     )
 
 
-def run_of_settings(settings: Settings) -> RunFile:
+def resolve_settings(settings: Settings) -> RunFile:
     """Return config and sources of a run with these settings. If they name only a dataset, a model is chosen for it."""
     if isinstance(settings, RunConfig):
         return RunFile(settings, RunSources())

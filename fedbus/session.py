@@ -32,7 +32,7 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 from fedbus.recordings import Recording, load_recording
 from fedbus.results import Event, Report, RunFailedError, public_event, report_of
-from fedbus.run_settings import Settings, run_of_settings, settings_of_arguments
+from fedbus.run_settings import Settings, merge_arguments, resolve_settings
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -107,7 +107,7 @@ class Fedbus:
         """
         if from_run and (data is not None or model is not None):
             raise TypeError("start() takes data and model with single settings, not with a whole config or from_run")
-        chosen = await asyncio.to_thread(settings_of_arguments, config, settings, data, model)
+        chosen = await asyncio.to_thread(merge_arguments, config, settings, data, model)
         if from_run:
             if not isinstance(chosen, Mapping):
                 raise TypeError("start() takes from_run with single settings, not with a whole config")
@@ -116,7 +116,7 @@ class Fedbus:
         elif from_round is not None:
             raise TypeError("start() takes from_round only with from_run")
         else:
-            file = run_of_settings(chosen)
+            file = resolve_settings(chosen)
         run = valid_token(name or new_run_name())
         await begin_run(self._bus, run, file.config, file.sources)
         if go:

@@ -22,8 +22,8 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 
 MAX_PARTS = 4 << 20
-"""Maximum bytes of a request with parts of files. The dashboard sends a quarter of that, because nginx refuses larger
-ones by default."""
+"""Maximum bytes of a request with parts of files. The dashboard sends about 1 MiB in each, because that is the
+default limit of nginx, which may be the gateway's reverse proxy."""
 
 
 class NewUpload(Body):
@@ -133,6 +133,11 @@ class DataControl:
         return await asyncio.to_thread(self.folder.entry, request.path_params["id"])
 
     def _state(self, entry: Entry) -> dict[str, Any]:
+        """Return what the dashboard shows of an upload.
+
+        The phase is "uploading", "waiting" for its turn, "preparing" or "over". "over" means only that all files have
+        arrived and no preparation is in progress. ``is_prepared`` and ``problem`` tell how the last one ended.
+        """
         job = self._jobs.find(entry.id)
         is_prepared = (self.folder.folder(entry.id) / SUMMARY_FILE).exists() if job is None else job.report.is_prepared
         phase = "uploading" if not entry.is_complete else "over"

@@ -23,9 +23,9 @@ from fedbus.agents.gateway.connection_limits import (
     NOT_READ,
     AbortTimer,
     ConnectionLimits,
-    EvictionPool,
     FrameLimit,
 )
+from fedbus.agents.gateway.socket_eviction import EvictionPool
 
 _TRANSPORT = "fedbus.transport"
 """Key in the ``state`` of a request's scope for the transport below TLS. Only this one can be aborted in any state:

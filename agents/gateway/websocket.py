@@ -16,8 +16,8 @@ from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.messages import frames_of
 from fedbus.agents.gateway.access import address_of
-from fedbus.agents.gateway.connection_limits import MIN_HOLD_S, AddressQueue
 from fedbus.agents.gateway.core_driver import CoreDriver, Outbox
+from fedbus.agents.gateway.socket_eviction import MIN_HOLD_S, AddressQueue
 from fedbus.agents.gateway.uvicorn_protocols import deliver_received_frames
 from fedbus.bus.process.tasks import background
 

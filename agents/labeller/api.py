@@ -33,10 +33,11 @@ from fedbus.agents.labeller.api_errors import (
     most_images,
     wanted_wait_s,
 )
+from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.costs import Budget, Estimate, Hold, estimate, read_models
 from fedbus.agents.labeller.prompt import NoReply, Prompt, Reply, read_reply
 from fedbus.agents.labeller.request_form import RequestForm
-from fedbus.agents.labeller.settings import CommandContext, LabellerSettings
+from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import uses_proxy
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background

@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.run_config import DEFAULT_LABEL_MODEL
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.file_access import read_text
+from fedbus.data.encodings import read_text
 
 _DATED = re.compile(r"-\d{4}-\d{2}-\d{2}$")
 _MILLION = 1_000_000

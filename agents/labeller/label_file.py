@@ -13,7 +13,7 @@ from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.label_file import LabelFile
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.file_access import read_text
+from fedbus.data.encodings import read_text
 
 
 def read_label_file(path: Path) -> LabelFile:

@@ -15,11 +15,12 @@ from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.sources import Images, image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.cache import open_cache
+from fedbus.agents.labeller.command_context import FOR_DATA_LABELS
 from fedbus.agents.labeller.costs import Estimate, read_models
 from fedbus.agents.labeller.openai_provider import batch_labeller, check_limit, estimate_new, prompt_version
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.providers import model_labeller, read_recorded
-from fedbus.agents.labeller.settings import FOR_DATA_LABELS, LabellerSettings
+from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import load_dataset, write_labels
 
 

@@ -27,10 +27,11 @@ from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.api import LabelApi, label_api
 from fedbus.agents.labeller.api_errors import THINK_LESS
 from fedbus.agents.labeller.cache import AnswerCache, open_cache
+from fedbus.agents.labeller.command_context import FOR_RUNS, CommandContext
 from fedbus.agents.labeller.costs import NOTHING, Estimate, ModelFacts, dollars, estimate, read_models
 from fedbus.agents.labeller.prompt import Prompt, Reply
 from fedbus.agents.labeller.providers import LoadImages, Provider, labels_from
-from fedbus.agents.labeller.settings import FOR_RUNS, CommandContext, LabellerSettings
+from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import gather_or_cancel
 

@@ -30,7 +30,7 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.values import Ref
-from fedbus.data.file_access import read_text
+from fedbus.data.encodings import read_text
 
 LabelUser = Callable[[UserShard], Coroutine[Any, Any, UserLabels]]
 LoadImages = Callable[[Ref], Awaitable[NDArray[np.uint8]]]

@@ -26,6 +26,7 @@ from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import SimulatedLabeller
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.costs import shutdown_notice
 from fedbus.agents.labeller.providers import (
     Provider,
@@ -35,7 +36,7 @@ from fedbus.agents.labeller.providers import (
     recorded_provider,
     truth_provider,
 )
-from fedbus.agents.labeller.settings import CommandContext, LabellerSettings
+from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.heartbeats import is_delayed, report_delay, report_silence
 from fedbus.agents.runtime.location import TRUTH_FILE, Location
 from fedbus.agents.runtime.metric_values import age_s

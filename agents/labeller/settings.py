@@ -1,13 +1,9 @@
-"""Settings of the labeller: those from the environment, and the texts and callbacks of the command that labels.
-
-The variables are ``FEDBUS_LABELLER_…``, ``FEDBUS_LABELS_FILE`` and ``OPENAI_…``.
-"""
+"""Settings of the labeller from the environment: ``FEDBUS_LABELLER_…``, ``FEDBUS_LABELS_FILE`` and ``OPENAI_…``."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any
 from urllib.parse import urlsplit
@@ -145,46 +141,3 @@ class LabellerSettings(BaseSettings):
                 hint="copy the key again, without quotes and line breaks",
             )
         return key
-
-
-@dataclass(frozen=True)
-class CommandContext:
-    """Option names and hints for the error messages of one command, and callbacks that report its progress.
-
-    Attributes:
-        model: the option that chooses the model.
-        images_per_request: the option or setting for the number of images in a request.
-        reduce_load: hint for a slow server, which names the settings for fewer and smaller requests.
-        max_cost: the option or setting that limits the cost.
-        other_labeller: end of the hint for a missing API key, which says where to set it and how to do without it.
-        waits_for_hours: whether to keep trying if the API asks for a wait of more than ten minutes. Otherwise the
-            command fails.
-        on_delay: called with a sentence when the labelling starts to wait for the API, and with "" when the wait ends.
-        on_silence: called with a sentence when requests in flight get no answer, and with "" when that ends.
-        on_answers: called with the number of images in a request when their answers are final.
-    """
-
-    model: str = "--label-model"
-    images_per_request: str = "images_per_request under [labelling] in the file of fedbus run start --config"
-    reduce_load: str = (
-        "lower images_per_request and concurrency under [labelling] in the file of fedbus run start --config"
-    )
-    max_cost: str = "FEDBUS_LABELLER_MAX_COST"
-    other_labeller: str = OTHER_LABELLER
-    waits_for_hours: bool = True
-    on_delay: Callable[[str], None] = lambda _: None
-    on_silence: Callable[[str], None] = lambda _: None
-    on_answers: Callable[[int], None] = lambda _: None
-
-
-FOR_RUNS = CommandContext()
-"""For the labelling of runs."""
-FOR_DATA_LABELS = CommandContext(
-    model="--model",
-    images_per_request="--images-per-request",
-    reduce_load="lower --images-per-request and --concurrency",
-    max_cost="--max-cost",
-    other_labeller="",
-    waits_for_hours=False,
-)
-"""For ``fedbus data labels run``."""

@@ -70,7 +70,11 @@ class Driver(ABC):
         """Return the time from which the deadline of a new round is counted."""
 
     def decides_at(self) -> datetime:
-        """Return the time that the aggregator compares with deadlines."""
+        """Return the time that the aggregator compares with deadlines.
+
+        It differs from ``now`` only in a simulation without virtual time. That returns a time before all deadlines, so
+        that its results do not depend on the speed of the machine.
+        """
         return self.now()
 
     @abstractmethod
@@ -178,7 +182,15 @@ class Driver(ABC):
     async def add_batch(
         self, aggregation: RoundAggregation, batch: Sequence[tuple[PendingUpdate, Buffer | FedbusError]]
     ) -> bool:
-        """Add updates, and reject those with missing or invalid bytes. Return False if the round has to fail."""
+        """Add updates to a round. Return False if the round has to fail.
+
+        Each update has one of four outcomes:
+
+        - It is added.
+        - It is rejected, if its bytes are lost or invalid and the round is still open.
+        - The round fails, if the strategy is broken, or if the bytes are lost and the round is closed.
+        - Its error is raised, if the bytes are invalid although the closed round has accepted them.
+        """
         errors = {pending.sequence: data for pending, data in batch if isinstance(data, FedbusError)}
         readable = [(pending, data) for pending, data in batch if not isinstance(data, FedbusError)]
         errors |= {pending.sequence: error for pending, error in await self._compute(aggregation.add_all, readable)}

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from fedbus.artifacts.building.diagnosis import user_location
 from fedbus.artifacts.building.folder import describe_files, path_of, staging
 from fedbus.artifacts.building.outputs import Loss, prepare_loss, takes_logits
+from fedbus.artifacts.building.self_check import check_training_files
 from fedbus.artifacts.building.step.files import Parts, describe_norms, estimate_memory, split_model, write_step
 from fedbus.artifacts.building.step.float16 import write_float16
 from fedbus.artifacts.building.step.parity_check import (
@@ -31,7 +32,7 @@ from fedbus.artifacts.building.step.parity_check import (
 )
 from fedbus.artifacts.building.step.trace import cross_entropy
 from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
-from fedbus.artifacts.building.training_files import can_train, check_training_files, write_training_files
+from fedbus.artifacts.building.training_files import can_train, write_training_files
 from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError, ExportError, SelfCheckError
@@ -52,9 +53,9 @@ from fedbus.artifacts.manifest import (
     training_roles,
 )
 from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, quantity_in
-from fedbus.artifacts.normalisation import standardised_levels
 from fedbus.artifacts.options import BuildOptions, check_options, options_for, parse_mode
 from fedbus.artifacts.progress import Stage, repeating
+from fedbus.artifacts.quantities import standardised_levels
 
 # Packages whose versions the manifest records, because they affect the result of a build.
 _PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "onnxruntime-training-cpu")

@@ -14,7 +14,7 @@ from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
-from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.artifacts.weights import Weights
 from fedbus.data.tables.schema import Scaling

@@ -16,7 +16,7 @@ from fedbus.artifacts.graph_names import LOGITS, QUANTITY
 from fedbus.artifacts.graphs import rename_values, replace_all
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
-from fedbus.artifacts.normalisation import standardised_levels
+from fedbus.artifacts.quantities import standardised_levels
 from fedbus.artifacts.weights import Weights
 from fedbus.data.tables.schema import Scaling
 from fedbus.data.wording import some_of
@@ -98,7 +98,7 @@ def return_quantity(model: Any, spec: ModelFacts) -> None:
         graph.node.append(helper.make_node(operator, inputs, [name], **attributes))
         return name
 
-    # The same computation as `standardised_estimates` in `fedbus.artifacts.normalisation`.
+    # The same computation as `standardised_estimates` in `fedbus.artifacts.quantities`.
     from_low, from_high = (
         add("Sqrt", add("Neg", add("Cast", add("Gather", outputs, at, axis=1), to=TensorProto.DOUBLE)))
         for at in ("quantity.first", "quantity.last")

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, TextClassifierSpec, TextSpec, VectorSpec
-from fedbus.artifacts.normalisation import standardised_levels
+from fedbus.artifacts.quantities import standardised_levels
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from fedbus.data.class_names import bounded, make_unique
 from fedbus.data.dataset import MAX_VALUES, ExampleFormat

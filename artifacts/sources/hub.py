@@ -24,7 +24,7 @@ from transformers.utils.logging import disable_progress_bar, get_verbosity, set_
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.progress import Progress, Stage, repeating
-from fedbus.data.file_access import read_text
+from fedbus.data.encodings import read_text
 from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, converted_tokenizer
 from fedbus.data.wording import some_of
 

@@ -115,7 +115,7 @@ class Client:
         return self._arrays[name]
 
     def _pixels(self, images: NDArray[np.uint8]) -> Vector:
-        from fedbus.artifacts.normalisation import to_pixel_values
+        from fedbus.artifacts.pixels import to_pixel_values
 
         return to_pixel_values(images, self._table)
 
@@ -125,7 +125,7 @@ class Client:
 
     @cached_property
     def _table(self) -> Vector:
-        from fedbus.artifacts.normalisation import pixel_table
+        from fedbus.artifacts.pixels import pixel_table
 
         return pixel_table(self._plan.mean, self._plan.std)
 

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath, PureWindowsPath
 from typing import IO
 
+from fedbus.data.compression import MAX_RATIO
 from fedbus.data.errors import ArchiveError
-from fedbus.data.file_access import MAX_RATIO
 from fedbus.data.wording import Progress, printable, quoted, short, size_text
 
 MAX_FILES = 200_000

@@ -27,8 +27,9 @@ from numpy.typing import NDArray
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import install_command
+from fedbus.data.compression import MAX_RATIO
+from fedbus.data.encodings import beginning
 from fedbus.data.errors import SourceMissingError, TableError
-from fedbus.data.file_access import MAX_RATIO, beginning
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
 from fedbus.data.wording import size_text
 

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.encodings import short_text
 from fedbus.data.errors import TableError, incomplete_table
-from fedbus.data.file_access import short_text
 from fedbus.data.formats.layout import SAMPLE_ROWS, find_layout, tidy_table
 from fedbus.data.tables.marks import is_gap, is_value
 from fedbus.data.tables.table import Table

@@ -16,8 +16,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import incomplete_table
-from fedbus.data.tables.marks import is_gap, is_index, is_value, plain
+from fedbus.data.tables.marks import is_gap, is_index, is_value
 from fedbus.data.tables.notation import has_unit, is_date, numbers_in
+from fedbus.data.tables.spellings import plain
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import count_of, quoted
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.compression import UNREADABLE, read_unpacked
 from fedbus.data.dataset import ImageEntry
 from fedbus.data.errors import IdxError, reading
 from fedbus.data.examples import Examples
-from fedbus.data.file_access import UNREADABLE, read_unpacked
 from fedbus.data.formats.part_names import TEST, TRAIN
 from fedbus.data.wording import some_of
 

@@ -14,8 +14,9 @@ from typing import Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.compression import UNREADABLE, read_unpacked, unpacked_name
+from fedbus.data.encodings import beginning, decode
 from fedbus.data.errors import TableError, reading
-from fedbus.data.file_access import UNREADABLE, beginning, decode, read_unpacked, unpacked_name
 from fedbus.data.formats.arff_libsvm import is_arff, is_libsvm, read_arff, read_libsvm
 from fedbus.data.formats.arrays import array_format, read_arrays
 from fedbus.data.formats.delimited import (

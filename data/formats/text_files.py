@@ -8,8 +8,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice, pairwise
 from pathlib import Path
 
+from fedbus.data.encodings import AS_UTF8, decode
 from fedbus.data.errors import TextError, reading
-from fedbus.data.file_access import AS_UTF8, decode, files_below
+from fedbus.data.file_access import files_below
 from fedbus.data.wording import Note, count_of, printable, some_of
 
 _Speech = tuple[str, str]

@@ -16,8 +16,8 @@ from PIL import Image
 
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.dataset import Dataset
+from fedbus.data.encodings import read_text
 from fedbus.data.errors import ExchangeError, ImageFileError, reading
-from fedbus.data.file_access import read_text
 from fedbus.data.images.writing import ImageSource
 from fedbus.data.wording import printable, some_of
 

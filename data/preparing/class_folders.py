@@ -15,8 +15,9 @@ from statistics import median
 from typing import NamedTuple
 
 from fedbus.data.dataset import MAX_ID
+from fedbus.data.encodings import AS_UTF8, Decoded, beginning, decode, is_text
 from fedbus.data.errors import PreparationError, QuestionError, TextError, reading
-from fedbus.data.file_access import AS_UTF8, Decoded, beginning, decode, files_below, is_text
+from fedbus.data.file_access import files_below
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.formats.table_files import verdict_on
 from fedbus.data.formats.text_files import is_chat

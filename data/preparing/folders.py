@@ -17,8 +17,9 @@ from shlex import join, quote
 
 import numpy as np
 
+from fedbus.data.encodings import is_text
 from fedbus.data.errors import PreparationError, QuestionError, TableError
-from fedbus.data.file_access import files_below, is_text
+from fedbus.data.file_access import files_below
 from fedbus.data.formats.arrays import array_format, read_arrays
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist_folder
 from fedbus.data.formats.part_names import WHOLE, group_by_part, part_name

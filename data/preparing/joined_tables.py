@@ -18,8 +18,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.class_names import make_unique
+from fedbus.data.encodings import is_text, short_text
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.file_access import is_text, short_text
 from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.formats.table_files import ENDINGS, MAX_BYTES, has_table, read_table

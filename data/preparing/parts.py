@@ -14,9 +14,9 @@ from typing import Any
 
 import numpy as np
 
+from fedbus.data.encodings import decode
 from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
-from fedbus.data.file_access import decode
 from fedbus.data.formats.json_tables import read_json
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, WHOLE, group_by_part, part_name
 from fedbus.data.formats.table_files import MAX_BYTES
@@ -28,7 +28,7 @@ from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_use import TEXT
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.tables.label import usual_label
-from fedbus.data.tables.marks import folded
+from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, some_of
 

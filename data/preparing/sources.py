@@ -13,9 +13,10 @@ from pydantic import ValidationError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import as_classes, labels_in, unknown_classes
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_manifest
+from fedbus.data.encodings import AS_UTF8, beginning, is_text, read_text
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples, with_classes
-from fedbus.data.file_access import AS_UTF8, beginning, files_below, is_text, read_text
+from fedbus.data.file_access import files_below
 from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist
 from fedbus.data.formats.part_names import WHOLE

@@ -17,16 +17,9 @@ from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.splits import Splitter
-from fedbus.data.tables.columns import (
-    NOT_CHOSEN,
-    NOT_WANTED,
-    Selection,
-    column_of_counts,
-    encode,
-    positions_of,
-    select_columns,
-)
+from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, column_of_counts, select_columns
 from fedbus.data.tables.content import Content, Contents, may_be_id, read_as
+from fedbus.data.tables.encode import encode, positions_of
 from fedbus.data.tables.label import (
     check_recurring,
     find_label,

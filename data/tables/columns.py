@@ -1,28 +1,21 @@
-"""Choose and describe the input columns of a table's schema, and convert their cells into the values of examples."""
+"""Choose the input columns of a table, and describe them for its schema."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
-from fedbus.data.errors import TableError
 from fedbus.data.tables.content import (
     CONSTANT,
     ID,
-    MOST,
     ROW_NUMBER,
     Content,
-    Contents,
-    Kind,
-    read_as,
     series_of,
     useless,
 )
-from fedbus.data.tables.marks import category_key
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
     CategoryColumn,
@@ -33,8 +26,8 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
     names_of,
 )
-from fedbus.data.tables.table import Table, as_text
-from fedbus.data.wording import count_of, quoted, some_of, summarised
+from fedbus.data.tables.spellings import category_key
+from fedbus.data.tables.table import as_text
 
 NOT_CHOSEN, NOT_WANTED = "not chosen", "not wanted"
 """Reasons that the caller gave."""
@@ -132,108 +125,3 @@ def _categories(content: Content) -> tuple[str, ...]:
         names.setdefault(folded, words[index])
         totals[folded] += int(content.cells.counts[index])
     return tuple(sorted(names[folded] for folded, _ in totals.most_common(MAX_CATEGORIES)))
-
-
-class Encoded(NamedTuple):
-    """Values of examples, float32 [n, values], with NaN for missing ones, and notes on cells that do not fit."""
-
-    values: NDArray[np.float32]
-    notes: tuple[str, ...]
-
-
-def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known: bool) -> Encoded:
-    """Convert the rows of a table into values.
-
-    Args:
-        table: the table. It may have its columns in another order than the schema, and further ones.
-        columns: the columns of the schema.
-        contents: the contents of the table.
-        known: the schema describes this table, not another one, so its words and ranges need no check.
-
-    Raises TableError if a column is missing, or if most of its cells cannot be read as its type.
-    """
-    if missing := [column.name for column in columns if column.name not in table.columns]:
-        raise TableError(
-            f"{table.source} has no column {some_of(missing)}; its columns are {table.names}",
-            hint="use the same column names in both tables, or choose columns with --column, once for each",
-        )
-    values = np.empty((len(table), width_of(columns)), np.float32)
-    unknown, unreadable, outside = [], [], []
-    for column, at in positions_of(columns):
-        target = values[:, at]
-        kind: Kind = "words" if isinstance(column, CategoryColumn) else column.type
-        content = contents[column.name]
-        unit = column.unit if isinstance(column, NumberColumn) else ""
-        if content.kind != kind or content.unit != unit:
-            content = read_as(kind, table.cells(column.name), contents.notation, unit=unit)
-        if isinstance(column, CategoryColumn):
-            unknown += _encode_words(column, content, target, known)
-            continue
-        unreadable += _check_readable(table, column.name, content, unit)
-        numbers = content.numbers.reshape(len(table), -1)
-        if numbers.shape[1] != target.shape[1]:
-            raise TableError(
-                f"{table.source}: {column.name} has {numbers.shape[1]} values in each row, not {target.shape[1]}"
-            )
-        target[:] = numbers - _day(column.first) if isinstance(column, DateColumn) else numbers
-        if isinstance(column, NumberColumn) and not known:
-            outside += _outside(column, numbers)
-    notes = (
-        *summarised(unknown, "columns have words that are not in the schema"),
-        *summarised(unreadable, "columns have cells that cannot be read"),
-        *summarised(outside, "columns have values outside the range in the schema"),
-    )
-    return Encoded(values, notes)
-
-
-def positions_of(columns: Sequence[Column]) -> Iterator[tuple[Column, slice]]:
-    """Yield each column with the positions of its values in an example."""
-    first = 0
-    for column in columns:
-        width = len(names_of(column))
-        yield column, slice(first, first + width)
-        first += width
-
-
-def _encode_words(column: CategoryColumn, content: Content, target: NDArray[np.float32], known: bool) -> list[str]:
-    """Write 1 for the category of each row, and 0 for the others. Return notes on unknown words."""
-    cells = content.cells
-    assert cells is not None
-    index = {category: number for number, category in enumerate(column.categories)}
-    folded = {category_key(category): number for category, number in index.items()}
-    words = [as_text(value) or "" for value in cells.values]
-    other = len(index)
-    numbers = [index.get(word, folded.get(category_key(word), other)) for word in words]
-    positions = np.array([*numbers, -1])[cells.codes]
-    target[:] = 0
-    filled = np.flatnonzero(positions >= 0)
-    target[filled, positions[filled]] = 1
-    unknown = [word for word, number in zip(words, numbers, strict=True) if number == other]
-    if known or not unknown:
-        return []
-    count = int(np.count_nonzero(positions == other))
-    return [f"{column.name}: {count_of(count, 'word')} not in the schema, such as {quoted(unknown[0])}"]
-
-
-def _check_readable(table: Table, name: str, content: Content, unit: str) -> list[str]:
-    """Return a note on cells that count as gaps because they cannot be read. Raise TableError if there are many."""
-    if not content.unreadable:
-        return []
-    row, cell = content.example
-    kind = {"number": "finite number", "date": "date"}.get(content.kind, "yes or no") + (f" in {unit}" if unit else "")
-    if content.filled < MOST * (content.filled + content.unreadable):
-        raise TableError(
-            f"{table.source}, {table.row(row)}, column {name}: {quoted(cell)} is not a {kind}",
-            hint=f"correct it, or leave the column out: --without {name!r}",
-        )
-    others = f", like {count_of(content.unreadable - 1, 'other cell')}" if content.unreadable > 1 else ""
-    return [f"{name}: {quoted(cell)} in {table.row(row)} is not a {kind} and counts as empty{others}"]
-
-
-def _outside(column: NumberColumn, numbers: NDArray[Any]) -> list[str]:
-    count = int(np.count_nonzero((numbers < column.low) | (numbers > column.high)))
-    return [f"{column.name}: {count_of(count, 'value')} outside {column.low:g} to {column.high:g}"] if count else []
-
-
-def _day(date: str) -> int:
-    return int(np.datetime64(date, "D").astype(int))

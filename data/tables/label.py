@@ -13,7 +13,8 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
 from fedbus.data.tables.content import Content, is_id, is_row_number, may_be_id, may_be_time
-from fedbus.data.tables.marks import folded, is_gap, is_value, plain, plain_label, without_stop
+from fedbus.data.tables.marks import is_gap, is_value
+from fedbus.data.tables.spellings import folded, plain, plain_label, without_stop
 from fedbus.data.tables.table import as_text
 from fedbus.data.wording import count_of, listed, quoted, some_of, summarised
 

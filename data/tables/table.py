@@ -16,7 +16,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
-from fedbus.data.tables.marks import GAPS, folded, plain
+from fedbus.data.tables.marks import GAPS
+from fedbus.data.tables.spellings import folded, plain
 from fedbus.data.wording import listed, some_of
 
 _SIMILAR = 0.6

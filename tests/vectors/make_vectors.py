@@ -44,7 +44,7 @@ from fedbus.agents.core.schemas.run_config import AugmentationSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER, build_optimizer
 from fedbus.artifacts.engines.learning_rate import with_learning_rate
-from fedbus.artifacts.normalisation import pixel_table
+from fedbus.artifacts.pixels import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref
 from tests.vectors.local_steps import local_step_cases
 from tests.vectors.page_rules import page_rule_cases

@@ -10,8 +10,8 @@ import numpy as np
 
 from fedbus.data.errors import TableError
 from fedbus.data.examples import standardise
-from fedbus.data.tables.columns import encode
 from fedbus.data.tables.content import Contents
+from fedbus.data.tables.encode import encode
 from fedbus.data.tables.marks import GAPS, NO, NONE, YES
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, YesNoColumn

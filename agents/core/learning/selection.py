@@ -1,4 +1,7 @@
-"""Select the examples that a client trains on, and split them into batches.
+"""Select the examples that a client trains on, split them into batches, and count them.
+
+Clients use ``choose`` and ``shuffled_batches``. ``account`` gives the counts that a client must report, and
+``steps_taken`` derives the number of training steps from such a report.
 
 As in the client update of FederatedAveraging (McMahan et al. 2017, arXiv 1602.05629, algorithm 1), the examples are
 split once, and every epoch uses the same batches.

@@ -31,24 +31,26 @@ class UserStates:
     """States of rounds that are not closed: round, user and state by the update's stream sequence."""
     _closed: int = 0
     """The last closed round."""
-    _began_anew: bool = False
+    _were_reset: bool = False
+    """Whether a round has reset the control variates. ``begin`` can be called later, and must not bring them back."""
 
     def begin(self, states: Mapping[str, Ref]) -> None:
         """Set the states that users have until an update of theirs counts."""
-        self._first = {} if self._began_anew else states
+        self._first = {} if self._were_reset else states
 
     def fold(self, stored: Stored) -> None:
         """Apply one event of the run. Applying it twice changes nothing."""
         data = stored.event.data
         match data:
             case RoundPlanned() if self.are_controls and data.server_state is None and data.round > self._closed:
-                self._first, self._states, self._began_anew = {}, {}, True
+                self._first, self._states, self._were_reset = {}, {}, True
             case UpdateSubmitted() if data.state is not None and data.round > self._closed:
                 self._submitted[stored.sequence] = data.round, data.user, data.state
             case UpdateRejected() if (sequence := sequence_in(data.attempt)) is not None:
                 self._submitted.pop(sequence, None)
             case RoundClosed() if data.round > self._closed:
                 self._closed = data.round
+                # ``through`` is the stream sequence of the last event that counts. Later updates came too late.
                 for sequence, (number, user, state) in self._submitted.items():
                     if sequence <= data.through and number == data.round:
                         self._states[user] = state

@@ -1,7 +1,8 @@
 """Settings of a run.
 
 Each call of ``setting`` declares one setting completely, with its option, its form field and its key in run files. The
-order of the fields is part of a run's digest.
+order of the fields is part of a run's digest. ``setting.py`` explains the arguments, such as ``always_stored`` and
+``first_screen``.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from pydantic import BaseModel, ConfigDict
 
 from fedbus.data.dataset import Dataset, DatasetManifest, SkippedEntry
 from fedbus.data.image_format import Size, as_size
-from fedbus.data.tables.columns import positions_of
+from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import (
     OTHER,
     CategoryColumn,

@@ -34,7 +34,7 @@ from fedbus.agents.runtime.run_control.run_setup import AnySources, RunObjects, 
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.file_access import read_text
+from fedbus.data.encodings import read_text
 
 _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
 # To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:

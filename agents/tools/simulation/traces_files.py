@@ -23,8 +23,8 @@ from fedbus.bus.errors import FedbusError
 from fedbus.data.errors import QuestionError, TableError
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.tables.content import Content, read_as
-from fedbus.data.tables.marks import plain
 from fedbus.data.tables.notation import Notation, find_notation
+from fedbus.data.tables.spellings import plain
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import some_of
 

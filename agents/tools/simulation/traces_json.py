@@ -12,7 +12,7 @@ from typing import Any
 
 from fedbus.agents.tools.simulation.devices import DAY_S, FleetError
 from fedbus.agents.tools.simulation.traces_columns import meaning_of
-from fedbus.data.file_access import read_text
+from fedbus.data.encodings import read_text
 from fedbus.data.formats.table_files import MAX_BYTES
 from fedbus.data.tables.table import Table, as_column
 

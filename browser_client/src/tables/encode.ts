@@ -1,4 +1,4 @@
-/** Convert the cells of a row into the values of an example. Mirrors data/tables/columns.py. */
+/** Convert the cells of a row into the values of an example. Mirrors data/tables/encode.py. */
 import { GAPS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/safetensors';
 import { daysOf, MS_PER_DAY, timeOf } from './dates';

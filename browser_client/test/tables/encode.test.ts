@@ -23,7 +23,7 @@ interface TableVectors {
 }
 const { cells, file } = vectors<TableVectors>('tables');
 
-describe('the browser encodes as data/tables/columns.py does', () => {
+describe('the browser encodes as data/tables/encode.py does', () => {
   test.each(cells)('cells of type $column.type with the decimal sign $decimal', (expected) => {
     const { column, decimal, day_first, values } = expected;
     const encoded = Object.keys(values).map((cell) => {

@@ -72,7 +72,7 @@ async def test_the_head_of_a_request_has_a_maximum_size(gateway: Gateway) -> Non
 
 
 async def test_the_number_of_open_sockets_is_limited(bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fedbus.agents.gateway.connection_limits.MIN_HOLD_S", 60.0)
+    monkeypatch.setattr("fedbus.agents.gateway.socket_eviction.MIN_HOLD_S", 60.0)
     async with serving(bus, tmp_path, max_connections=SOCKETS) as gateway, opened(gateway) as (reader, writer):
         with silent(gateway, SOCKETS - 1):
             async with opened(gateway) as (refused, _):
@@ -116,7 +116,7 @@ async def test_one_address_cannot_occupy_all_sockets(bus: Bus, tmp_path: Path, s
 async def test_an_idle_socket_is_evicted_after_a_moment_for_one_from_the_same_address(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fedbus.agents.gateway.connection_limits.MIN_HOLD_S", 0.3)
+    monkeypatch.setattr("fedbus.agents.gateway.socket_eviction.MIN_HOLD_S", 0.3)
     async with serving(bus, tmp_path, max_connections=SOCKETS, request_s=60) as gateway:
         with silent(gateway, SOCKETS) as sockets:
             await wait_for(lambda: welcome(gateway))

@@ -10,7 +10,7 @@ import onnx
 import pytest
 import torch
 
-from fedbus.artifacts.building import training_files as self_check
+from fedbus.artifacts.building import self_check
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.building.training_graphs import export_forward

@@ -28,8 +28,8 @@ from fedbus.artifacts.exported.pretrained import (
     write_pretrained,
 )
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
-from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
 from fedbus.artifacts.weights import Weights, read_weights
 from tests.unit.artifacts.zoo import hugging_face

@@ -13,8 +13,8 @@ from fedbus.artifacts.default_task import HELD_OUT as PARTS
 from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, artifact_paths, load_manifest
-from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base, replace_head
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import HELD_OUT, USERS

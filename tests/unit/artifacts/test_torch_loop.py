@@ -6,7 +6,7 @@ import pytest
 from benchmarks.torch_loop import NativeEngine, Plan, TorchEngine, load_held_out, load_users, run
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.normalisation import pixel_table
+from fedbus.artifacts.pixels import pixel_table
 from tests.conftest import needs_ort_training
 
 

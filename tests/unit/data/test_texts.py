@@ -8,9 +8,9 @@ import pytest
 from tokenizers import Tokenizer, models, pre_tokenizers
 
 from fedbus.data.dataset import load_dataset
+from fedbus.data.encodings import is_text
 from fedbus.data.errors import PreparationError, TextError
 from fedbus.data.examples import with_classes, write_examples
-from fedbus.data.file_access import is_text
 from fedbus.data.formats.text_files import read_texts
 from fedbus.data.preparing.text_examples import hold_out_ends, windows
 from fedbus.data.tokens import BYTES, open_tokenizer

@@ -15,7 +15,7 @@ from fedbus.agents.core.learning.task_type import NO_INPUTS, DecodedDataset, Tas
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
-from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import decode_examples
 

@@ -25,7 +25,7 @@ from fedbus.agents.core.learning.scores import (
 from fedbus.agents.core.learning.task_types.vectors import Vectors
 from fedbus.agents.core.schemas.results import Score
 from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
-from fedbus.artifacts.normalisation import standardised_estimates, standardised_levels
+from fedbus.artifacts.quantities import standardised_estimates, standardised_levels
 from fedbus.data.errors import UserDatasetError
 
 _LARGEST_ERROR = MAX_LOSS**0.5

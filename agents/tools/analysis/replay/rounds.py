@@ -2,6 +2,9 @@
 
 Each ``check`` also returns the event that the rules give in place of the recorded one. That is the recorded event if
 the replay cannot tell, and None or a reason if the rules give no such event.
+
+``Objects`` is the content of a recording's objects by SHA-256. ``interface.Objects`` is an object store, which a driver
+needs. ``_RecordedObjects`` turns the first into the second.
 """
 
 from __future__ import annotations
@@ -267,9 +270,10 @@ class AggregatorReplay:
         state = RoundAggregation(self.run.started, closed.round).state
         is_asynchronous = self.run.started.config.asynchronous is not None
         for stored in self._events.get(aggregation, ()):
-            # Another aggregator may have failed the round while this one closed it.
-            is_known = is_asynchronous and not isinstance(stored.event.data, UpdateSubmitted | RoundFailed)
-            if stored.sequence <= closed.through or is_known:
+            # In an asynchronous run, ``through`` limits only the updates, so later events such as the plan count too.
+            # A later failure does not: another aggregator may have failed the round while this one closed it.
+            counts_even_if_later = is_asynchronous and not isinstance(stored.event.data, UpdateSubmitted | RoundFailed)
+            if stored.sequence <= closed.through or counts_even_if_later:
                 state.fold(stored)
         return state
 

@@ -15,10 +15,11 @@ from fedbus.agents.core.labels.label_file import LabelFile
 from fedbus.agents.core.labels.labels import UserLabels
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
+from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.label_images import label_images
 from fedbus.agents.labeller.openai_provider import openai_provider
 from fedbus.agents.labeller.providers import Provider
-from fedbus.agents.labeller.settings import CommandContext, LabellerSettings
+from fedbus.agents.labeller.settings import LabellerSettings
 from tests.builders import ANY_REF
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 

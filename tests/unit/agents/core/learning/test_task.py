@@ -14,7 +14,7 @@ from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, TaskPro
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.bus.schemas.values import Ref
 from tests.unit.agents.core.learning.models import GREY
 

@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig, TrainingSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ModelFacts
-from fedbus.artifacts.normalisation import pixel_table, to_pixel_values
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.errors import UserDatasetError

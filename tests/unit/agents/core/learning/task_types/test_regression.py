@@ -13,7 +13,7 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.build import build_report
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
-from fedbus.artifacts.normalisation import standardised_levels
+from fedbus.artifacts.quantities import standardised_levels
 from fedbus.data.errors import UserDatasetError
 from tests.builders import ANY_REF, RUN, config, run_started
 from tests.unit.agents.core.learning.models import TABLE

@@ -1,0 +1,35 @@
+"""Convert between a quantity, such as a price, and the outputs of a model that estimates it.
+
+The levels of a quantity are a fixed set of its values, in ascending order. They are the names of the model's classes.
+The torch module returns one standardised value, (quantity - mean) / deviation. The artifacts' graphs encode it as one
+output for each level: -(value - standardised level)². So the largest output belongs to the nearest level, and code for
+classifiers works unchanged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.artifacts.model_specs import QuantitySpec
+
+
+def standardised_levels(classes: Sequence[str], quantity: QuantitySpec) -> NDArray[np.float32]:
+    """Return the standardised levels, as the artifacts' graphs contain them."""
+    levels = np.array([float(name) for name in classes])
+    return ((levels - quantity.mean) / quantity.deviation).astype(np.float32)
+
+
+def standardised_estimates(outputs: NDArray[np.float32], levels: NDArray[np.float32]) -> NDArray[np.float64]:
+    """Return the values [n] that the torch module returned for these outputs. Values of a diverged model may be NaN.
+
+    `outputs` are those for all levels, [n, levels], or only for the first and the last one, [n, 2].
+    """
+    low, high = float(levels[0]), float(levels[-1])
+    # An output is the negative squared distance from its level. The distance from the first level leaves two values,
+    # one on each side of it. The distance from the last level decides between them.
+    from_low, from_high = np.sqrt(-outputs[:, [0, -1]].astype(np.float64)).T
+    is_below = from_high > np.maximum(from_low, high - low)
+    return np.asarray(low + np.where(is_below, -from_low, from_low))

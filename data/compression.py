@@ -1,0 +1,34 @@
+"""Read files that may be compressed with gzip, bzip2 or xz."""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import lzma
+import zlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+MAX_RATIO = 250
+"""Most unpacked bytes for each packed one. Tables shrink to about a tenth and blank images to a hundredth. An archive
+that was made to fill disks reaches a thousand."""
+_COMPRESSED: dict[str, Callable[[Path, str], Any]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
+UNREADABLE = (OSError, EOFError, zlib.error, lzma.LZMAError)
+"""Exceptions of `read_unpacked` for a file that is missing or damaged."""
+
+
+def unpacked_name(path: Path) -> Path:
+    """Return the name that a file has when it is not compressed."""
+    return path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path
+
+
+def read_unpacked(path: Path, size: int) -> bytes:
+    """Return at most `size` bytes of a file, after decompressing them."""
+    blocks: list[bytes] = []
+    with _COMPRESSED.get(path.suffix.lower(), open)(path, "rb") as stream:
+        # A single call would reserve memory for `size` bytes.
+        while size and (block := stream.read(min(size, 1 << 24))):
+            blocks.append(block)
+            size -= len(block)
+    return b"".join(blocks)

@@ -1,0 +1,115 @@
+"""Recognise and decode text files as people save them.
+
+Text may be Unicode with or without a byte order mark, or in the code page of western Windows.
+"""
+
+from __future__ import annotations
+
+import codecs
+import re
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+_MARKS = (
+    # The mark of UTF-32 begins with that of UTF-16.
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+_PEEK_BYTES = 4096
+"""Bytes that are enough to recognise a format, UTF-16 without a mark, and binary files."""
+_CONTROL = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f]")
+"""Control characters except those for line ends, tabs and colours."""
+_PEEKED = 100
+"""Words with other letters than ASCII among which examples for a note are chosen."""
+_SHOWN = 40
+"""Maximum characters of examples in a note."""
+AS_UTF8 = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
+"""Hint for a text in an unknown encoding."""
+
+
+class Decoded(NamedTuple):
+    """A decoded text with line feeds as line ends. If the encoding is a guess, `note` explains it."""
+
+    text: str
+    note: str = ""
+
+
+def decode(content: bytes, encoding: str | None = None) -> Decoded:
+    """Decode a text: with `encoding` if it is given, else by its mark, as UTF-8, or as CP1252, which Windows writes.
+
+    Raises UnicodeError if the bytes are no such text, and LookupError if there is no such encoding.
+    """
+    encoding = encoding or next((name for mark, name in _MARKS if content.startswith(mark)), None) or _utf_16(content)
+    decoded = Decoded(content.decode(encoding)) if encoding else _unicode_or_windows(content)
+    text = decoded.text.removeprefix("\ufeff")
+    if "\0" in text[:_PEEK_BYTES]:
+        raise UnicodeError("it has NUL characters, as binary files do")
+    if "\r" in text:
+        text = text.replace("\r\n", "\n").replace("\r", "\n")
+    return Decoded(text, decoded.note)
+
+
+def read_text(path: Path) -> str:
+    """Return the text of a file that a person may have written or edited, as `decode` reads it.
+
+    Raises OSError if the file cannot be read, and UnicodeError if it does not contain text.
+    """
+    return decode(path.read_bytes()).text
+
+
+def short_text(path: Path, most_bytes: int) -> str:
+    """Return the text of a file that may describe another one. It is empty if the file is larger or unreadable."""
+    with suppress(OSError, ValueError):
+        if path.is_file() and path.stat().st_size <= most_bytes:
+            return read_text(path)
+    return ""
+
+
+def _unicode_or_windows(content: bytes) -> Decoded:
+    try:
+        return Decoded(content.decode("utf-8"))
+    except UnicodeDecodeError:
+        repaired = content.decode("utf-8", "replace")
+    damaged = repaired.count("\ufffd")
+    if len(re.findall(r"[^\x00-\x7f\ufffd]", repaired)) > damaged:
+        return Decoded(repaired, f"is UTF-8 with {damaged} damaged characters, which were replaced by '\ufffd'")
+    text = content.decode("cp1252")
+    if _CONTROL.search(text, 0, _PEEK_BYTES):
+        raise UnicodeError("it has control characters, as binary files do")
+    found = islice(re.finditer(r"\w*[^\W\x00-\x7f]\w*|[^\w\x00-\x7f]", text), _PEEKED)
+    # Letters show best whether the code page is right.
+    words = sorted(dict.fromkeys(word[0] for word in found), key=lambda word: not word.isalnum())
+    examples = " ".join(words[:3])[:_SHOWN]
+    return Decoded(
+        text, f"is not UTF-8, so it was read as CP1252, for example {examples!r}; for another code page, use --encoding"
+    )
+
+
+def _utf_16(content: bytes) -> str | None:
+    """Return the byte order of UTF-16 without a mark. Every second byte of western text in UTF-16 is 0."""
+    start = content[:_PEEK_BYTES]
+    even, odd = start[::2].count(0), start[1::2].count(0)
+    if not start or max(even, odd) * 4 < len(start) or min(even, odd) * 4 > max(even, odd):
+        return None
+    return "utf-16-le" if odd > even else "utf-16-be"
+
+
+def beginning(path: Path) -> bytes:
+    """Return the first bytes of a file, enough to detect its format."""
+    with path.open("rb") as stream:
+        return stream.read(_PEEK_BYTES)
+
+
+def is_text(path: Path) -> bool:
+    """Return whether a file is not empty and begins with text in an encoding that can be recognised."""
+    if not path.is_file():
+        # Reading a pipe could block forever.
+        return False
+    try:
+        return bool(decode(beginning(path)).text)
+    except (OSError, ValueError):
+        return False

@@ -1,0 +1,40 @@
+"""Normalise the spellings of cells, labels and column names, so that equal words compare as equal."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+
+_FULL_WIDTH = {0xFF01 + offset: 0x21 + offset for offset in range(94)} | {0x3000: " ", 0x200B: None, 0xFEFF: None}
+"""Wide forms of ASCII characters, which Japanese and Chinese keyboards write, and characters without a width."""
+
+
+def plain(text: str) -> str:
+    """Return a text without blanks at its ends, in the usual form of each character.
+
+    Macs write accents as separate characters in file names, which some programs copy into tables.
+    """
+    return text.strip() if text.isascii() else unicodedata.normalize("NFC", text.translate(_FULL_WIDTH)).strip()
+
+
+def plain_label(label: str) -> str:
+    """Return a label as `plain` does, and a whole number without `.0` or an exponent as in `1.000e+00`."""
+    text = plain(label)
+    if re.fullmatch(r"-?\d\.\d+[eE]\+0\d", text) and float(text).is_integer():
+        return str(int(float(text)))
+    return re.sub(r"\.0+$", "", text) if re.fullmatch(r"-?\d+\.0+", text) else text
+
+
+def folded(name: str) -> str:
+    """Return a name without blanks and in lower case, to compare names that people write in different ways."""
+    return "".join(name.split()).casefold()
+
+
+def without_stop(word: str) -> str:
+    """Return a word without a full stop at its end. `Oslo.` is `Oslo`, and some published tables end each row so."""
+    return word[:-1] if word.endswith(".") and word[-2:-1] not in ("", ".") else word
+
+
+def category_key(word: str) -> str:
+    """Return what the spellings of a category have in common."""
+    return without_stop(word).casefold()
