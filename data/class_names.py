@@ -34,7 +34,7 @@ def sorted_names(names: Iterable[str]) -> tuple[str, ...]:
     """Return class names in a fixed order: as numbers if all are whole numbers, and else as text."""
     unique = set(names)
     try:
-        return tuple(sorted(unique, key=int))
+        return tuple(sorted(unique, key=lambda name: (int(name), name)))
     except ValueError:
         return tuple(sorted(unique))
 

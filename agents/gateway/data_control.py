@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from contextlib import AbstractAsyncContextManager
 from typing import Any
+from weakref import WeakValueDictionary
 
 from pydantic import Field
 from starlette.requests import Request
@@ -48,8 +48,8 @@ class DataControl:
         self._may_manage_runs = may_manage_runs
         self._settings = settings
         self._jobs = DataJobs()
-        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        """For each upload, because the methods of ``DataFolder`` may not overlap."""
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """For each upload in use, because the methods of ``DataFolder`` may not overlap."""
 
     def running(self) -> AbstractAsyncContextManager[object]:
         """Prepare data until the block ends."""
@@ -77,7 +77,7 @@ class DataControl:
         """Store parts of files."""
         body = await read_bytes(request, "application/octet-stream", MAX_PARTS)
         entry = await self._entry(request)
-        async with self._locks[entry.id]:
+        async with self._locks.setdefault(entry.id, asyncio.Lock()):
             await asyncio.to_thread(self.folder.write, entry.id, body)
         return JSONResponse({})
 
@@ -101,7 +101,7 @@ class DataControl:
         """Prepare an upload whose files have all arrived. This stops an earlier preparation of the same data."""
         new = await read_body(request, NewPreparation)
         entry = await self._entry(request)
-        async with self._locks[entry.id]:
+        async with self._locks.setdefault(entry.id, asyncio.Lock()):
             if not entry.is_complete:
                 entry = await asyncio.to_thread(self.folder.complete, entry.id)
             entry = await asyncio.to_thread(self.folder.update, entry, options=new.options)
@@ -113,7 +113,7 @@ class DataControl:
         """Delete an upload and everything that was made from it. Runs keep their own copy of the data."""
         await read_body(request, Body)
         entry = await self._entry(request)
-        async with self._locks[entry.id]:
+        async with self._locks.setdefault(entry.id, asyncio.Lock()):
             await self._jobs.stop(entry.id)
             await asyncio.to_thread(self.folder.delete, entry.id)
         return JSONResponse({})

@@ -91,8 +91,10 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     share, other = (request.held_out, None) if isinstance(request.held_out, float) else (None, request.held_out)
     earlier = None if request.like is None else read_earlier(request.like)
     if earlier is not None and (request.model is not None or request.standardise is not None):
+        scaling = "--standardise" if request.standardise else "--no-standardise"
+        option = scaling if request.model is None else "--artifacts"
         raise PreparationError(
-            "an earlier dataset decides on the classes and the scaling", hint="use --like without --artifacts"
+            "an earlier dataset decides on the classes and the scaling", hint=f"use --like without {option}"
         )
     if request.split is not None and share is None and (other is not None or request.default_share is None):
         raise PreparationError("--split applies only to a held-out fraction", hint="use it with --held-out 0.2")

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.data.class_names import ClassLookup, as_classes, as_given, make_unique, read_class_names
+from fedbus.data.class_names import ClassLookup, as_classes, as_given, make_unique, read_class_names, sorted_names
 from fedbus.data.errors import ClassNamesError
 from tests.imagenet_names import CRANES, imagenet_like_names
 
@@ -104,3 +104,8 @@ def test_a_name_may_have_two_hundred_characters_including_its_id(names: tuple[st
     else:
         with pytest.raises(ClassNamesError, match="the maximum is 200"):
             read_class_names(tmp_path / "a.txt")
+
+
+def test_equal_numbers_are_sorted_as_text() -> None:
+    ones = ["0" * zeros + "1" for zeros in range(8)]
+    assert sorted_names(["10", "2", *ones]) == (*reversed(ones), "2", "10")

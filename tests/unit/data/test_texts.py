@@ -162,3 +162,9 @@ def test_users_whose_names_look_like_sentences_are_noted(tmp_path: Path) -> None
     read_texts(tmp_path / "play.txt", speaker="(.+):", note=notes.append)
     assert "1 of 3 users look like sentences" in notes[0]
     assert read_texts(tmp_path / "play.txt", speaker="([A-Z ]+):").keys() == {"ADA", "BO"}
+
+
+def test_a_file_is_text_although_its_beginning_ends_inside_a_surrogate_pair(tmp_path: Path) -> None:
+    path = tmp_path / "long.txt"
+    path.write_text("a" * 2046 + "\U0001f600", encoding="utf-16")
+    assert is_text(path)

@@ -137,3 +137,10 @@ def test_the_schema_of_a_table_is_removed_with_its_dataset(tmp_path: Path) -> No
     with pytest.raises(OutputTakenError, match=r"schema\.json exists, and fedbus did not write it"):
         prepare(FIRST, out)
     assert len(load_dataset(out)) > 0
+
+
+def test_the_hint_names_the_option_that_conflicts_with_like(tmp_path: Path) -> None:
+    prepare(FIRST, tmp_path / "first")
+    with pytest.raises(PreparationError) as caught:
+        prepare(SECOND, tmp_path / "second", like=tmp_path / "first", standardise=True)
+    assert caught.value.hint == "use --like without --standardise"
