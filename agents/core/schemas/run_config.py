@@ -121,7 +121,9 @@ class AugmentationSpec(Frozen):
     fixed-point numbers with 16 fractional bits.
     """
 
-    flip: bool = Field(default=True, description="mirror half of the copies horizontally")
+    flip: bool = Field(
+        default=True, description="mirror half of the copies horizontally; runs turn it off for grey or oblong images"
+    )
     shift: int = Field(default=2, ge=0, le=1024, description="largest shift in either direction, pixels")
     cos: tuple[int, ...] = Field(min_length=1, max_length=361, description="cosines of the rotations to choose from")
     sin: tuple[int, ...] = Field(min_length=1, max_length=361, description="sines of the same rotations")

@@ -208,6 +208,18 @@ def _setting_of(schema: type[BaseModel], field_name: str, table: Setting | None)
     )
 
 
+def describe_settings_error(error: ValidationError) -> str:
+    """Return the first error of a ``RunConfig`` with the key and the values that run files and Python use."""
+    path, _, problem = (text := describe_error(error)).partition(": ")
+    if (wrong := all_settings().get(path)) is None:
+        return text
+    if wrong.spellings and wrong.choices:
+        problem = f"it must be {' or '.join(wrong.choices)}"
+    elif wrong.is_table and error.errors()[0]["type"] == "model_type":
+        problem = f"it is a table of settings, such as {settings_in(path)[0].key}"
+    return f"{wrong.key}: {problem}"
+
+
 def file_names(content: Settings, table: str = "") -> dict[str, Any]:
     """Return the content of a ``RunConfig``, or of its table with this path, with the names and values of run files."""
     known = {each.field_name: each for each in settings_in(table)}

@@ -24,6 +24,7 @@ from fedbus.agents.core.schemas.setting_list import (
     Settings,
     SourcesSpec,
     all_settings,
+    describe_settings_error,
     file_names,
     settings_in,
     tables_merged,
@@ -33,7 +34,6 @@ from fedbus.agents.runtime.bundled_files import is_sample
 from fedbus.agents.runtime.run_control.run_setup import AnySources, RunObjects, RunSources
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
 
 _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
@@ -52,8 +52,7 @@ _TABLES = {"training": "epochs", "labelling": "provider", "sources": "data"}
 
 
 class RunFileError(FedbusError):
-    """A settings file (`--config FILE`) is unreadable, has an unknown key, or a value out of range; the message names
-    it.
+    """A settings file (`--config FILE`) is unreadable, or has an unknown key or an invalid value.
 
     `fedbus run show RUN --toml` prints a complete file.
     """
@@ -122,7 +121,7 @@ def run_of(content: Settings, folder: Path, where: str = "settings") -> RunFile:
         raise RunFileError(f"{where}: expected a table of settings: {error}") from None
     except ValidationError as error:
         raise RunFileError(
-            f"{where}: {describe_error(error)}", hint="fedbus run show RUN --toml prints a valid file"
+            f"{where}: {describe_settings_error(error)}", hint="fedbus run show RUN --toml prints a valid file"
         ) from None
 
 

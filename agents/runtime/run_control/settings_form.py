@@ -139,6 +139,8 @@ def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
     elif setting.path == "sources.partition":
         choices = _SCHEMES
     help_text = f"{setting.help} Default: {setting.default_text}." if setting.default_text else setting.help
+    if choices == _SCHEMES:
+        help_text += " The command takes further schemes and values than this list."
     if setting.is_repeated:
         help_text += f" Write {setting.metavar}, with spaces between several."
     if choices and value not in choices:

@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas import setting_list
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting import parse_setting, setting
 from fedbus.agents.core.schemas.setting_list import all_settings, flat, nested
-from fedbus.agents.runtime.run_control.run_file import config_names, run_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, run_of
 from fedbus.agents.runtime.run_control.settings_form import as_command, as_file, fields, read_form
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.cli.options import given_settings, with_settings
@@ -184,3 +184,17 @@ def test_a_fault_within_a_field_is_a_problem_of_that_field(name: str, text: str,
 )
 def test_values_after_an_equals_sign_are_converted(text: str, plain: object, as_json: object) -> None:
     assert (parse_setting(f"a={text}"), parse_setting(f"a={text}", as_json=True)) == (("a", plain), ("a", as_json))
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        ({"norm_action": "clipp"}, "norm_action: it must be reject or clip"),
+        ({"training": {"train_on": "al"}}, "training.train_on: it must be misclassified or all"),
+        ({"examples_per_user": 0}, "examples_per_user: Input should be greater"),
+        ({"quorum": 0.8}, "quorum: it is a table of settings, such as quorum.fraction"),
+    ],
+)
+def test_an_invalid_value_is_reported_in_the_words_of_run_files(content: dict[str, Any], message: str) -> None:
+    with pytest.raises(RunFileError, match=message):
+        run_of(content, Path())
