@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import compileall
-import io
 import os
 import shutil
 import subprocess
 import sys
-import tarfile
 import venv
 from dataclasses import dataclass
 from pathlib import Path
@@ -58,8 +56,9 @@ def source_of(commit: str, folder: Path) -> Path:
     )
     wanted = (FOLDERS | FILES) & set(tree.stdout.split())
     packed = subprocess.run(["git", "archive", commit, *sorted(wanted)], cwd=ROOT, check=True, capture_output=True)
-    with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
-        archive.extractall(folder, filter="data")
+    # tarfile of Debian 12's Python 3.11.2 has no filters, and later versions warn without one.
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", str(folder)], input=packed.stdout, check=True)
     page = folder / "browser_client" / "dist" / "index.html"
     page.parent.mkdir(parents=True)
     page.write_text("<!doctype html><title>an earlier page</title>")

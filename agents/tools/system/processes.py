@@ -211,13 +211,13 @@ async def _end(name: str, process: _Child) -> None:
         _signal_group(process.pid, signal.SIGKILL)
         return
     _signal_group(process.pid, signal.SIGTERM)
-    try:
-        async with asyncio.timeout(STOP_GRACE_S):
-            await process.wait()
-    except TimeoutError:
+    # This task may be cancelled already. Before Python 3.11.3, ``asyncio.timeout`` then raises no TimeoutError.
+    ended = asyncio.create_task(process.wait())
+    await asyncio.wait([ended], timeout=STOP_GRACE_S)
+    if not ended.done():
         log.warning("%s did not stop within %g s; killing it", name, STOP_GRACE_S)
     _signal_group(process.pid, signal.SIGKILL)
-    await process.wait()
+    await ended
 
 
 def _signal_group(pid: int, number: signal.Signals) -> None:

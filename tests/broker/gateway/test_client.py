@@ -22,6 +22,8 @@ from fedbus.agents.core.schemas.events import Progress, RunFinished, TaskAssigne
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.process.tasks import background
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import events_of_type
 from tests.broker.gateway.conftest import METRICS, Gateway, serving, update
 from tests.builders import ANY_REF
 from tests.conftest import wait_for
@@ -70,11 +72,15 @@ async def cache(gateway: Gateway, folder: Path) -> AsyncIterator[ClientObjects]:
 
 
 async def submitted(gateway: Gateway, count: int) -> list[UpdateSubmitted]:
-    async def enough() -> list[UpdateSubmitted] | None:
-        found = await gateway.events(UpdateSubmitted)
-        return found if len(found) >= count else None
-
-    return await wait_for(enough, within_s=20)
+    """Wait for so many updates with one reader. Polling would reach the broker's limit of consumers."""
+    found: list[UpdateSubmitted] = []
+    async with asyncio.timeout(20), gateway.bus.follow(events_of_type("update.submitted", gateway.run)) as items:
+        async for item in items:
+            if isinstance(item, Stored):
+                found.append(item.event.data)
+            if len(found) >= count:
+                break
+    return await gateway.events(UpdateSubmitted)
 
 
 async def test_a_client_stops_if_the_gateway_is_too_old_for_its_hello(
