@@ -178,6 +178,9 @@ class Client:
         finally:
             connection.cancel()
             await asyncio.gather(connection, return_exceptions=True)
+        if connection.cancelled():
+            # Before Python 3.11.3, the timeout for closing a dead connection ends the task like this.
+            raise TimeoutError
         connection.result()
 
     async def _connect(self) -> None:

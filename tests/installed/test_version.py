@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import io
 import shutil
 import subprocess
 import sys
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -67,6 +65,6 @@ def test_each_commit_has_a_version_above_the_released_ones(source: Path) -> None
 def test_a_shallow_clone_has_the_same_version_and_an_archive_the_same_hash(source: Path, tmp_path: Path) -> None:
     git(tmp_path, "clone", "-q", "--depth", "1", source.as_uri(), "shallow")
     assert version(tmp_path / "shallow") == version(source)
-    with tarfile.open(fileobj=io.BytesIO(git_bytes(source, "archive", "HEAD"))) as archive:
-        archive.extractall(tmp_path / "archive", filter="data")
+    (tmp_path / "archive").mkdir()
+    subprocess.run(["tar", "-xC", tmp_path / "archive"], input=git_bytes(source, "archive", "HEAD"), check=True)
     assert version(tmp_path / "archive") == f"0.2.0+g{git(source, 'rev-parse', 'HEAD')[:9]}"
