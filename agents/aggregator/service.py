@@ -43,7 +43,7 @@ from fedbus.bus.schemas.payload import Payload
 MAX_BATCH_UPDATES = 128
 """Most updates in a batch. Small updates of a batch are read together, which is faster than one by one."""
 MAX_BATCH_BYTES = 8 << 20
-"""Most bytes in a batch of several updates, which limits their memory. A larger update is a batch of its own."""
+"""Maximum size of a batch of updates in bytes, to limit memory. A larger update is read alone."""
 _BATCHES_AHEAD = 2
 """Batches in memory or on disk at a time: one is added while the next is read."""
 log = logging.getLogger(__name__)

@@ -5,8 +5,8 @@ only an *idle* client may, which waits while no task without a client exists. Af
 client has been disconnected for some seconds, the lease is *overdue*, and any waiting client may do the task.
 
 These deadlines follow from the run's task durations, the round's deadline and earlier timeouts of the task. Progress of
-the client postpones them, up to a limit. So nobody repeats a long task that advances, and nobody can keep a task by
-reporting progress forever.
+the client postpones them, up to a limit. So a long task that advances is not repeated. A client still cannot keep a
+task forever by reporting progress.
 
 A client *declines* a task if it reports that it cannot do it (``task.failed``), or if its update is rejected as
 invalid. The broker then delivers the task again after a delay, unless the gateway abandons the task.

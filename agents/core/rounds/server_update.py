@@ -65,7 +65,7 @@ class NormLimit:
 
     @cached_property
     def _final_norm(self) -> float | None:
-        """The limit of a closed round, whose set of accepted updates is final."""
+        """The limit after the round has closed. Its accepted updates no longer change then."""
         norms = [pending.update.norm for pending in self._state.counted.values() if pending.weight > 0]
         return round_limit([norm for norm in norms if norm is not None], self._fixed, self._multiple)
 
