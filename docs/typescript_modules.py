@@ -200,7 +200,7 @@ ONLY = {
     "ForkedFrom": "run",
     "ImageSpec": "image_size channels classes mean std",
     "LabellingSpec": "provider error_rate",
-    "OptimizerFacts": "stateless learning_rate_initializer",
+    "OptimizerFacts": "stateless learning_rate learning_rate_initializer",
     "ProtectionSpec": "helpers min_users",
     "Ref": "size sha256",
     "Resizing": "shortest_edge whole",
@@ -210,7 +210,7 @@ ONLY = {
     "TextSpec": "tokens classes",
     "TrainingSpec": "personal ditto",
     "UploadEntry": "id name size options",
-    "VectorSpec": "values classes",
+    "VectorSpec": "values classes quantity",
 }
 """The fields that the page reads, of classes from which it needs few."""
 
@@ -220,7 +220,7 @@ UNUSED = {
     "EvaluationFailed": "model",
     "FormField": "option",
     "ImagesLabelled": "shard dropped provider model prompt_version prompt_tokens completion_tokens",
-    "Manifest": "kind mode build",
+    "Manifest": "mode build",
     "MasksSummed": "sum inputs",
     "ModelEvaluated": "model images",
     "ModelPublished": "parent inputs_digest strategy updates examples server_state clip_norm",

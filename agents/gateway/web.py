@@ -272,12 +272,12 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
-    async def runs(_: Request) -> Response:
+    async def runs(request: Request) -> Response:
         try:
             await driver.recalled()
         except TimeoutError:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
-        return JSONResponse(driver.runs.as_json())
+        return JSONResponse(driver.runs.as_json(request.scope[GRANT].run))
 
     # Clients that may see the examples may also see these two parts of the dataset. The rest is secret.
     async def standardisation(request: Request) -> Response:
@@ -293,7 +293,8 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
 
     async def me(request: Request) -> Response:
         grant: Grant = request.scope[GRANT]
-        return JSONResponse({"role": grant.role, "steers": run_control.allowed, "version": version("fedbus")})
+        about = {"role": grant.role, "steers": run_control.allowed, "version": version("fedbus")}
+        return JSONResponse(about | ({} if grant.run is None else {"run": grant.run}))
 
     async def not_upgraded(_: Request) -> Response:
         text = "this path needs a WebSocket: the proxy does not forward WebSocket upgrades\n"

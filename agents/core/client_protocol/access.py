@@ -80,6 +80,7 @@ class Grant:
         feeds: number of open event feeds, the HTTP responses that send a run's events as they happen.
         on_end: callbacks that get the reason when the token expires or is revoked.
         helper: with the role ``help``, the only helper that the token speaks for.
+        run: the only run that the token opens; None for all runs.
     """
 
     name: str
@@ -90,6 +91,7 @@ class Grant:
     feeds: int = 0
     on_end: set[Callable[[str], None]] = field(default_factory=set)
     helper: str | None = None
+    run: str | None = None
 
     @contextlib.contextmanager
     def notifying(self, callback: Callable[[str], None]) -> Iterator[None]:

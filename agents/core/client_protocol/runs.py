@@ -74,6 +74,8 @@ class RunLine:
     is_protected: bool = False
     helpers: dict[str, SignedStatement | None] | None = None
     """Only for an open protected run: the statement of each helper, or null until it has joined."""
+    artifacts: Ref | None = None
+    """Only for an open run: the manifest of its artifacts, which describes the examples that its model takes."""
 
 
 _LINE = TypeAdapter(RunLine)
@@ -94,6 +96,7 @@ def _listed(name: str, run: RunSummary, started_at: datetime, opened: _OpenRun |
         is_protected=run.is_protected,
         **best,
         helpers=opened.statements if opened else None,
+        artifacts=opened.artifacts if opened else None,
     )
     return dict(_LINE.dump_python(line, mode="json", exclude_defaults=True))
 
@@ -136,6 +139,7 @@ class _OpenRun:
     classes: int | None
     has_methods: bool
     needed: set[str]
+    artifacts: Ref
     planned: int = 0
     joined: dict[str, SignedStatement] = field(default_factory=dict)
     rounds: defaultdict[int, _Round] = field(default_factory=lambda: defaultdict(_Round))
@@ -188,7 +192,9 @@ class Runs:
             self._summaries.pop(data.run, None)
             needed = {ref.sha256 for ref in _needed_in_all_rounds(data, dataset, manifest)}
             classes = len(dataset.classes) if dataset else None
-            self._open[data.run] = _OpenRun(data.config, classes, needs_new_clients(data.config), needed)
+            self._open[data.run] = _OpenRun(
+                data.config, classes, needs_new_clients(data.config), needed, data.artifacts
+            )
             self._mark_secret(data, dataset)
         self._summaries[data.run].fold(stored)
         run = self._open.get(data.run)
@@ -206,12 +212,12 @@ class Runs:
         """Mark all finished runs as read."""
         self.knows_all = True
 
-    def as_json(self) -> list[dict[str, Any]]:
-        """Return all runs for ``GET /runs``, oldest first."""
+    def as_json(self, only: str | None = None) -> list[dict[str, Any]]:
+        """Return the runs for ``GET /runs``, oldest first: all, or ``only`` the one with this name."""
         return [
             _listed(name, run, run.started_at, self._open.get(name))
             for name, run in sorted(self._summaries.items(), key=lambda item: item[1].sequence)
-            if run.started_at is not None
+            if run.started_at is not None and only in (None, name)
         ]
 
     @property

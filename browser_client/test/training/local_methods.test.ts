@@ -7,7 +7,7 @@ import { runTask, type TaskInputs, type TaskProgress } from '../../src/training/
 import { shardWith, vectors } from '../vectors';
 
 const SPEC = parseJson(JSON.stringify(vectors<{ spec: unknown }>('protocol').spec), TaskSpec, 'spec');
-const KIND = taskTypeOf({ kind: 'vectors' })({ values: 1, classes: ['a', 'b'] });
+const KIND = taskTypeOf({ kind: 'vectors' })({ values: 1, quantity: null, classes: ['a', 'b'] });
 const BASE = Float32Array.of(1, 2, 4);
 const RATE = 0.5;
 

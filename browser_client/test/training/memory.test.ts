@@ -10,13 +10,14 @@ function manifest(memory: Manifest['memory'], split = false): Manifest {
   const suffix = split ? file(7) : null;
   return {
     version: 1,
+    kind: 'image-classification',
     name: 'vit',
     model: { image_size: 4, channels: 1, classes: ['a', 'b'], mean: [0.5], std: [0.5] },
     base: null,
     inputs: ['x', 'y'],
     outputs: ['loss', 'logits'],
     label_smoothing: 0,
-    optimizer: { stateless: true, learning_rate_initializer: 'rate' },
+    optimizer: { stateless: true, learning_rate: 0.1, learning_rate_initializer: 'rate' },
     trainable_count: 1,
     trainable: [],
     files: {

@@ -123,7 +123,7 @@ class Setup {
       inputs: ['x', 'y'],
       outputs: ['loss', 'logits'],
       label_smoothing: 0,
-      optimizer: { stateless: true, learning_rate_initializer: 'rate' },
+      optimizer: { stateless: true, learning_rate: 0.1, learning_rate_initializer: 'rate' },
       trainable_count: 1,
       files: { weights: this.put('the weights'), trainable: this.put('never fetched') },
       engines: { counting: ['weights'] },

@@ -3,7 +3,7 @@
 import { type Checked, flag, integer, list, literal, named, optional, real, record, text,
   withDefault } from '../checks';
 import { NAME } from './constants';
-import { SignedStatement } from './protocol';
+import { Ref, SignedStatement } from './protocol';
 import { RUN_STATUSES } from './events';
 
 /** A run in the response to `GET /runs`. */
@@ -20,6 +20,7 @@ export const RunLine = record({
   best_round: optional(integer(0)),
   is_protected: withDefault(withDefault(flag, false), false),
   helpers: optional(named(optional(SignedStatement))),
+  artifacts: optional(Ref),
 });
 export type RunLine = Checked<typeof RunLine>;
 

@@ -8,8 +8,16 @@ import { Ref } from './protocol';
 export const Resizing = record({ shortest_edge: optional(integer(1)), whole: optional(pair(integer(1))) });
 export type Resizing = Checked<typeof Resizing>;
 
+/** The unit of a model that estimates a quantity, such as a price. */
+export const QuantitySpec = record({ mean: real, deviation: real });
+export type QuantitySpec = Checked<typeof QuantitySpec>;
+
 /** A model of vectors. */
-export const VectorSpec = record({ values: integer(1), classes: list(text(null, 200), 2) });
+export const VectorSpec = record({
+  values: integer(1),
+  classes: list(text(null, 200), 2),
+  quantity: optional(QuantitySpec),
+});
 export type VectorSpec = Checked<typeof VectorSpec>;
 
 /** A classifier of texts. */
@@ -36,7 +44,7 @@ export const ImageSpec = record({
 export type ImageSpec = Checked<typeof ImageSpec>;
 
 /** The optimizer and its settings. */
-export const OptimizerFacts = record({ stateless: flag, learning_rate_initializer: text() });
+export const OptimizerFacts = record({ stateless: flag, learning_rate: real, learning_rate_initializer: text() });
 export type OptimizerFacts = Checked<typeof OptimizerFacts>;
 
 /** A trainable tensor. */
@@ -68,6 +76,7 @@ export type MemoryEstimate = Checked<typeof MemoryEstimate>;
 export const Manifest = record({
   version: literal(1),
   name: text(null, 200),
+  kind: withDefault(text(/^[a-z0-9][a-z0-9_-]{0,63}$/), 'image-classification'),
   model: byField({ values: VectorSpec, vocabulary: TextClassifierSpec, tokens: TextSpec }, ImageSpec),
   inputs: list(text(), 2, 2),
   outputs: list(text(), 2, 2),

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { taskTypeOf } from '../../../src/training/kind';
 import { shardWith } from '../../vectors';
 
-const kind = taskTypeOf({ kind: 'vectors' })({ values: 5, classes: ['a', 'b'] });
+const kind = taskTypeOf({ kind: 'vectors' })({ values: 5, quantity: null, classes: ['a', 'b'] });
 const shard = (shape: number[], values: number[]) =>
   shardWith('vectors', 'F32', shape, new Uint8Array(Float32Array.from(values).buffer));
 
@@ -16,7 +16,9 @@ describe('vectors', () => {
 
   test('are shown as images if they are flattened images, with values scaled to the full range', () => {
     const values = [-1, 0, 1, ...new Array<number>(61).fill(0), ...new Array<number>(64).fill(7)];
-    const opened = taskTypeOf({ kind: 'vectors' })({ values: 64, classes: ['a', 'b'] }).decode(shard([2, 64], values));
+    const opened = taskTypeOf({ kind: 'vectors' })({ values: 64, quantity: null, classes: ['a', 'b'] }).decode(
+      shard([2, 64], values),
+    );
     const data = Uint8Array.of(0, 128, 255, ...new Uint8Array(61).fill(128), ...new Uint8Array(64));
     const pictures = { count: 2, height: 8, width: 8, channels: 1, data };
     const rows = { count: 2, size: 64, data: Float32Array.from(values) };
@@ -30,7 +32,7 @@ describe('vectors', () => {
     [65, 'rows'],
     [784, 'vectors'],
   ])('of %d values are shown as %s', (size, type) => {
-    const opened = taskTypeOf({ kind: 'vectors' })({ values: size, classes: ['a', 'b'] });
+    const opened = taskTypeOf({ kind: 'vectors' })({ values: size, quantity: null, classes: ['a', 'b'] });
     expect(opened.decode(shard([1, size], new Array<number>(size).fill(1))).exhibit.type).toBe(type);
   });
 
