@@ -146,6 +146,7 @@ services:
       <<: [*broker, *gateway]
       FEDBUS_GATEWAY_HOST: 0.0.0.0
       FEDBUS_GATEWAY_HOSTS: '["gateway", "balancer"]'
+      FEDBUS_GATEWAY_ORIGINS: ${FEDBUS_GATEWAY_ORIGINS:-}
       FEDBUS_GATEWAY_PORT: "8700"
       FEDBUS_GATEWAY_SPOOL_DIR: /var/lib/fedbus/spool
     ports: ["${FEDBUS_PAGE:-127.0.0.1:8700}:8700"]

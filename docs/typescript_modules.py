@@ -37,6 +37,7 @@ from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_results import BINS, MOST_LISTED, UserSummary
+from fedbus.agents.gateway.client_paths import ClientInfo
 from fedbus.agents.gateway.data_folder import ID, Entry
 from fedbus.agents.gateway.data_jobs import Report
 from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
@@ -155,7 +156,10 @@ MODULES = {
         },
         reads=[EvaluationDetails, UserSummary, SweepState],
     ),
-    "gateway": Module("The gateway's list of runs, and the fields of its form for a new run.", reads=[RunLine, Field]),
+    "gateway": Module(
+        "The gateway's list of runs, the fields of its form for a new run, and what it accepts from clients.",
+        reads=[RunLine, Field, ClientInfo],
+    ),
     "audit": Module("What an attack has found in a user's update.", reads=[Audit]),
     "tables": Module(
         "How the examples of a run were made from a table.",

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pydantic import AliasChoices, Field, SecretStr
+from pydantic import AliasChoices, Field, SecretStr, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from fedbus.agents.core.client_protocol.limits import BAN_S, Limits
+from fedbus.agents.gateway.origins import as_origin
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT
 from fedbus.agents.runtime.settings import TextList
@@ -38,7 +39,9 @@ class GatewaySettings(BaseSettings, Limits):
         "reach the gateway",
     )
     origins: TextList = Field(
-        default=(), description="other web origins that may connect, separated by commas, such as `https://a.example`"
+        default=(),
+        description="[other sites](../deployment.md#pages-of-other-sites) whose pages may take part, separated by "
+        "commas, such as `https://shop.example`; `*`: all, but only while clients need a token",
     )
     hosts: TextList = Field(
         default=(),
@@ -121,3 +124,8 @@ class GatewaySettings(BaseSettings, Limits):
         validation_alias=AliasChoices("FEDBUS_GATEWAY_BAN_S", "FEDBUS_GATEWAY_SHUT_OUT_S"),
         description="seconds for which a client is banned",
     )
+
+    @field_validator("origins")
+    @classmethod
+    def _as_origins(cls, origins: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(map(as_origin, origins))

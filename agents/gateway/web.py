@@ -23,7 +23,10 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import Grant
 from fedbus.agents.gateway.access import GRANT, aborted_with_token
+from fedbus.agents.gateway.client_package import ClientPackage
+from fedbus.agents.gateway.client_paths import ClientPaths
 from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.cross_origin import METHODS, PUBLIC_HEADERS, CrossOrigin, OriginRule, is_preflight
 from fedbus.agents.gateway.data_control import DataControl
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
@@ -39,7 +42,6 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped
 
 log = logging.getLogger(__name__)
-METHODS = ("GET", "HEAD")
 CLOSE = {"Connection": "close"}
 SHOWN_HOST = 100
 """Characters of a refused host in the response and the log: any client can send a long one."""
@@ -116,7 +118,7 @@ class HostGuard:
             response: Response = PlainTextResponse(f"{error.message} ({error.hint}) [{error.code}]\n", 421)
         else:
             methods = (*METHODS, "POST") if self._post_paths.fullmatch(scope["path"]) else METHODS
-            if scope["type"] != "http" or scope["method"] in methods:
+            if scope["type"] != "http" or scope["method"] in methods or is_preflight(scope):
                 await self._app(scope, receive, send)
                 return
             # The connection is closed, because its next bytes may be an unread body or data for a CONNECT tunnel.
@@ -200,10 +202,14 @@ class WithHeaders:
     """Adds headers to every HTTP response of ``app``.
 
     Browsers must revalidate a response before each reuse, unless it has its own ``Cache-Control`` header.
+
+    Args:
+        is_public: returns whether every page may read a path. That includes a refusal, so that the page can show it.
     """
 
-    def __init__(self, app: ASGIApp, headers: Mapping[str, str]) -> None:
+    def __init__(self, app: ASGIApp, headers: Mapping[str, str], is_public: Callable[[str], bool]) -> None:
         self._app = app
+        self._is_public = is_public
         self._headers = headers
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -213,6 +219,8 @@ class WithHeaders:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
                 headers.update(self._headers)
+                if self._is_public(scope["path"]):
+                    headers.update(PUBLIC_HEADERS)
                 headers.setdefault("Cache-Control", "no-cache")
             await send(message)
 
@@ -264,6 +272,12 @@ def _transport_security(settings: GatewaySettings) -> dict[str, str]:
 def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> ASGIApp:
     """Return the application; ``stop`` ends its event feeds, which would otherwise keep the server from stopping."""
     settings = driver.settings
+
+    def is_open() -> bool:
+        return driver.access.table.is_open
+
+    origins = OriginRule(settings.origins, is_open=is_open)
+    package = ClientPaths(ClientPackage(settings.static_dir), origins)
     objects = Objects(driver)
     feed = EventFeed(driver, stop)
     run_control = RunControl(driver, data.folder)
@@ -341,8 +355,9 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
         of_helper("statements", helpers.statement),
         of_helper("checks", helpers.check),
         of_helper("sums", helpers.sum),
-        WebSocketRoute("/ws", ClientSocket(driver).__call__),
+        WebSocketRoute("/ws", ClientSocket(driver, origins).__call__),
         Route("/ws", not_upgraded),
+        *package.routes(),
         # Earlier names of paths above, for dashboards that were opened before an upgrade.
         control("/form", run_control.form, "GET"),
         control("/runs/{run}/end", run_control.cancel),
@@ -351,5 +366,5 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
     ]
     headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | _transport_security(settings)
     names = _own_names(settings.host, settings.hosts)
-    served = HostGuard(Starlette(routes=routes), names, POST_PATHS, is_open=lambda: driver.access.table.is_open)
-    return WithHeaders(served, headers)
+    shared = CrossOrigin(Starlette(routes=routes), origins, package.is_public)
+    return WithHeaders(HostGuard(shared, names, POST_PATHS, is_open=is_open), headers, package.is_public)

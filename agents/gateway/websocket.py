@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
 from starlette.websockets import WebSocket, WebSocketDisconnect
@@ -17,6 +16,7 @@ from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.messages import frames_of
 from fedbus.agents.gateway.access import address_of
 from fedbus.agents.gateway.core_driver import CoreDriver, Outbox
+from fedbus.agents.gateway.cross_origin import OriginRule
 from fedbus.agents.gateway.socket_eviction import MIN_HOLD_S, AddressQueue
 from fedbus.agents.gateway.uvicorn_protocols import deliver_received_frames
 from fedbus.bus.process.tasks import background
@@ -68,14 +68,15 @@ class PendingHandshakes:
 class ClientSocket:
     """The WebSocket endpoint for all clients."""
 
-    def __init__(self, driver: CoreDriver) -> None:
+    def __init__(self, driver: CoreDriver, origins: OriginRule) -> None:
         self._driver = driver
+        self._origins = origins
         self._pending = PendingHandshakes(min(MAX_PENDING, driver.settings.max_connections // 2), MIN_HOLD_S)
 
     async def __call__(self, socket: WebSocket) -> None:
         """Serve one connection until it ends."""
-        settings, address = self._driver.settings, address_of(socket.scope)
-        if not _origin_allowed(socket, settings.origins):
+        address = address_of(socket.scope)
+        if not self._origins.allows(socket.headers):
             await socket.close(1008)
             return
         evicted = await self._pending.enter(address)
@@ -162,14 +163,3 @@ async def _write(socket: WebSocket, outbox: Outbox, connection: ClientSession) -
         except RuntimeError as error:
             # The WebSocket library has closed the connection itself, because of an invalid or too large frame.
             raise WebSocketDisconnect(1006) from error
-
-
-def _origin_allowed(socket: WebSocket, allowed: tuple[str, ...]) -> bool:
-    """Return whether a web page of this origin may connect: the gateway's own, or one that the operator allowed.
-
-    A request without an origin is allowed, because it does not come from a web page.
-    """
-    origin = socket.headers.get("origin")
-    if origin is None or origin in allowed:
-        return True
-    return urlsplit(origin).netloc == socket.headers.get("host") and origin.startswith(("http://", "https://"))

@@ -10,3 +10,5 @@ data:
   FEDBUS_METRICS_HOST: 0.0.0.0
   FEDBUS_METRICS_PORT: "9100"
   FEDBUS_GATEWAY_HOSTS: '["fedbus-gateway", "fedbus.example.org"]'
+  # Other sites whose pages may take part, such as https://shop.example.
+  FEDBUS_GATEWAY_ORIGINS: ""

@@ -1,0 +1,133 @@
+"""Decide which web pages of other origins may use the gateway, and tell their browsers with CORS headers.
+
+Such a page can do what a client does: open the WebSocket, and read runs and objects with its token. It cannot read the
+paths of administrators and helpers. The files of the package ``fedbus-client`` are public.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable, Collection
+
+from starlette.datastructures import Headers, MutableHeaders
+from starlette.middleware.cors import CORSMiddleware
+from starlette.responses import PlainTextResponse
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from fedbus.agents.gateway.origins import EVERY
+from fedbus.bus.process.logs import escaped
+
+log = logging.getLogger(__name__)
+METHODS = ("GET", "HEAD")
+"""The methods that every path supports, and the only ones for other origins."""
+CLIENT_PATHS = re.compile(r"/objects/[^/]+|/me|/runs|/runs/[^/]+/(events|schema|standardisation)|/ws")
+"""The paths that pages of allowed origins may read."""
+PUBLIC_HEADERS = {"Access-Control-Allow-Origin": "*", "Cross-Origin-Resource-Policy": "cross-origin"}
+"""Headers that let every page load a file, also a page with cross-origin isolation.
+
+``CLIENT_PATHS`` need no such resource policy, because browsers apply it only to requests without CORS.
+"""
+PREFLIGHT_S = 7_200
+"""Seconds for which a browser may reuse the answer to a preflight request. Chromium allows no more."""
+SHOWN_ORIGIN = 100
+"""Characters of a refused origin in the log: any client can send a long one."""
+
+
+class OriginRule:
+    """Decides whether a page may use the gateway, for HTTP requests and WebSockets alike.
+
+    Args:
+        listed: the origins that the operator allows.
+        is_open: returns True while clients need no token. ``*`` then allows nothing, because every site that the
+            operator visits could read the examples.
+    """
+
+    def __init__(self, listed: Collection[str], *, is_open: Callable[[], bool]) -> None:
+        self._listed = listed
+        self._is_open = is_open
+        self._last_refused: str | None = None
+
+    def allows(self, headers: Headers) -> bool:
+        """Return whether a request comes from the gateway's own page, from an allowed origin, or from no page."""
+        origin, host = headers.get("origin"), headers.get("host")
+        if origin is None or origin in (f"http://{host}", f"https://{host}"):
+            return True
+        if origin in self._listed or (EVERY in self._listed and not self._is_open()):
+            return True
+        # A refused page tries again and again.
+        if origin != self._last_refused:
+            self._last_refused = origin
+            log.warning("refused a page of %s: %s", escaped(origin[:SHOWN_ORIGIN]), self.reason)
+        return False
+
+    @property
+    def reason(self) -> str:
+        """Why the gateway refuses an origin, and what its operator can do."""
+        if EVERY in self._listed:
+            return (
+                "FEDBUS_GATEWAY_ORIGINS=* has no effect while clients need no token; "
+                "run `fedbus token create --role train`, or list the origin"
+            )
+        return "its origin is not in FEDBUS_GATEWAY_ORIGINS"
+
+
+def is_preflight(scope: Scope) -> bool:
+    """Return whether a browser asks with this HTTP request if a page may read from a path."""
+    headers = Headers(scope=scope)
+    asked = headers.get("access-control-request-method")
+    return scope["method"] == "OPTIONS" and "origin" in headers and asked in METHODS
+
+
+class CrossOrigin:
+    """Answers preflight requests, and adds CORS headers to the responses of ``app`` on ``CLIENT_PATHS``.
+
+    Args:
+        is_public: returns whether every page may read a path.
+    """
+
+    def __init__(self, app: ASGIApp, rule: OriginRule, is_public: Callable[[str], bool]) -> None:
+        self._app = app
+        self._rule = rule
+        self._is_public = is_public
+        # The rule has decided before. The middleware also adds `Vary: Origin` to responses for requests without an
+        # origin, so that no cache gives such a response to a page.
+        self._allowed = CORSMiddleware(
+            app,
+            allow_origin_regex=".*",
+            allow_methods=METHODS,
+            allow_headers=("Authorization", "Range", "If-Range", "If-None-Match", "Last-Event-ID"),
+            allow_private_network=True,
+            expose_headers=("Accept-Ranges", "Content-Range", "Date", "ETag", "Retry-After"),
+            max_age=PREFLIGHT_S,
+        )
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        await self._app_for(scope)(scope, receive, send)
+
+    def _app_for(self, scope: Scope) -> ASGIApp:
+        if scope["type"] != "http" or scope["method"] == "POST":
+            return self._app
+        preflight = is_preflight(scope)
+        if not CLIENT_PATHS.fullmatch(scope["path"]):
+            if not preflight:
+                return self._app
+            return self._allowed if self._is_public(scope["path"]) else _refusal("this path is not for other origins")
+        if self._rule.allows(Headers(scope=scope)):
+            return self._allowed
+        return _refusal(f"this page is refused: {self._rule.reason}") if preflight else self._not_stored
+
+    async def _not_stored(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a response that the page may not read. From a cache, it would still fail once the origin is allowed."""
+
+        async def not_stored(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                MutableHeaders(scope=message)["Cache-Control"] = "no-store"
+            await send(message)
+
+        await self._app(scope, receive, not_stored)
+
+
+def _refusal(text: str) -> ASGIApp:
+    return PlainTextResponse(f"{text} [origin_refused]\n", 403)

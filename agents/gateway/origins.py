@@ -1,0 +1,55 @@
+"""Convert the origins that an operator writes to the form in which browsers send them."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import re
+from urllib.parse import urlsplit
+
+from fedbus.agents.runtime.machine import is_loopback
+
+EVERY = "*"
+"""Stands for all origins."""
+OPAQUE = "null"
+"""The origin of local files, and of sandboxed frames in any page."""
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+_NO_PAGES = ("ws", "wss", "file")
+"""Schemes that no ``Origin`` header has. Others can be those of browser extensions and apps."""
+_NAME = re.compile(r"[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
+
+
+def as_origin(text: str) -> str:
+    """Return the origin of a page's address, as in the ``Origin`` header.
+
+    An address without a scheme gets ``https``, or ``http`` if it names this machine.
+
+    Raises:
+        ValueError: no page can have this address.
+    """
+    text = text.strip()
+    if text in (EVERY, OPAQUE):
+        return text
+    if EVERY in text.split("://", 1)[-1].partition("/")[0]:
+        raise ValueError(f"{text!r} is a pattern; list each origin, or write * alone for all")
+    with contextlib.suppress(ValueError):
+        address = urlsplit(text if "://" in text else f"//{text}")
+        host = _ascii_host(address.hostname or "")
+        scheme = address.scheme or ("http" if is_loopback(address.hostname or "") else "https")
+        # A host named like a scheme comes from a typo in `://`.
+        if scheme not in _NO_PAGES and address.username is None and host not in _DEFAULT_PORTS:
+            port = "" if address.port in (None, _DEFAULT_PORTS.get(scheme)) else f":{address.port}"
+            return f"{scheme}://{host}{port}"
+    raise ValueError(f"{text!r} is not the address of a web page; write it like https://shop.example")
+
+
+def _ascii_host(host: str) -> str:
+    """Return a host as browsers write it, or raise ``ValueError``."""
+    if ":" in host:
+        return f"[{ipaddress.IPv6Address(host)}]"
+    encoded = host.encode("idna")
+    name = encoded.decode()
+    # Unlike browsers, Python replaces a few letters such as ß, which gives the name of another site.
+    if not _NAME.fullmatch(name) or (name != host and encoded.decode("idna") != host):
+        raise ValueError(host)
+    return name

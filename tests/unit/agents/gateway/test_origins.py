@@ -1,0 +1,53 @@
+"""How the gateway reads the origins that an operator lists."""
+
+from __future__ import annotations
+
+import pytest
+
+from fedbus.agents.gateway.origins import as_origin
+from fedbus.agents.runtime.settings import SettingsError, check_environment
+
+
+@pytest.mark.parametrize(
+    ("written", "origin"),
+    [
+        ("https://shop.example/", "https://shop.example"),
+        (" HTTPS://Shop.Example:443/a/*.html?b=http://c#d", "https://shop.example"),
+        ("http://shop.example:80", "http://shop.example"),
+        ("http://shop.example:443", "http://shop.example:443"),
+        ("shop.example/cart", "https://shop.example"),
+        ("localhost:5173", "http://localhost:5173"),
+        ("[0:0:0:0:0:0:0:1]:8000", "http://[::1]:8000"),
+        ("https://Bücher.example", "https://xn--bcher-kva.example"),
+        ("https://xn--strae-oqa.example", "https://xn--strae-oqa.example"),
+        ("chrome-extension://abcdef", "chrome-extension://abcdef"),
+        ("null", "null"),
+        ("*", "*"),
+    ],
+)
+def test_an_address_becomes_the_origin_that_browsers_send(written: str, origin: str) -> None:
+    assert as_origin(written) == origin
+
+
+@pytest.mark.parametrize(
+    "written",
+    [
+        "https://*.example",
+        "https://",
+        "https:/shop.example",
+        "https//shop.example",
+        "https://shop.example:port",
+        "https://a.example https://b.example",
+        "https://me@shop.example",
+        "https://straße.example",
+        "wss://shop.example",
+        "file:///index.html",
+        "/index.html",
+        "http://[",
+    ],
+)
+def test_other_entries_are_refused_at_the_start(written: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FEDBUS_GATEWAY_ORIGINS", f"https://good.example,{written}")
+    with pytest.raises(SettingsError) as refused:
+        check_environment()
+    assert refused.value.message.startswith(f"FEDBUS_GATEWAY_ORIGINS: {written!r} is ")
