@@ -7,7 +7,7 @@ process. A contract test runs against both. The functions here work with both.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from pathlib import Path
@@ -150,7 +150,9 @@ class EventBus(Protocol):
         """Iterate over the events that match ``filter``: first those that exist, then ``CaughtUp``, then new ones."""
 
 
-async def stored_events(bus: EventBus, subjects: str | Sequence[str], *, after: int = 0) -> AsyncIterator[Stored]:
+async def stored_events(
+    bus: EventBus, subjects: str | Sequence[str], *, after: int = 0
+) -> AsyncGenerator[Stored, None]:
     """Yield the events that are stored on these subjects now, in stream order, with a sequence above ``after``."""
     async with bus.follow(subjects, after=after, live=False) as items:
         async for item in items:

@@ -291,18 +291,18 @@ def http() -> str:
 def routes() -> Iterator[tuple[str, str]]:
     """Yield each method and path of the gateway's application, and the role that it needs."""
 
-    def guard(role: str, _: object) -> Any:
+    def guard(role: str, _: object, *, one_run: bool = False) -> Any:
         """Return an endpoint that only records its role. It replaces the gateway's check of tokens."""
-        return MagicMock(role=role)
+        return MagicMock(role=f"`{role}`{', also for one run' * one_run}")
 
     driver = MagicMock(settings=GatewaySettings(static_dir=Path()), access=SimpleNamespace(guard=guard))
     with patch.object(web, "Starlette") as made, patch.object(web, "expose"):
         web.application(driver, MagicMock(), asyncio.Event())
     for route in made.call_args.kwargs["routes"]:
         role = getattr(getattr(route, "endpoint", None), "role", "")
-        role = f"`{role}`" if isinstance(role, str) and role else ""
+        role = role if isinstance(role, str) else ""
         if isinstance(route, WebSocketRoute):
-            yield f"WS {route.path}", "`train`"
+            yield f"WS {route.path}", "`train`, also for one run"
         elif isinstance(route, Route):
             yield f"{'POST' if route.methods and 'POST' in route.methods else 'GET'} {route.path}", role
         elif isinstance(route, Mount):

@@ -42,7 +42,7 @@ wrong tokens cause little load."""
 LOOKUP_S = 2.0
 """Timeout in seconds of such a look-up, because the client waits for its answer."""
 _CHALLENGE = {"WWW-Authenticate": 'Bearer realm="fedbus"'}
-_STATUS = {"role": 403, "too_many_failures": 429, "too_many_feeds": 429}
+_STATUS = {"role": 403, "one_run": 403, "too_many_failures": 429, "too_many_feeds": 429}
 
 
 class Access:
@@ -126,9 +126,14 @@ class Access:
         if record is not None:
             self.table.learn(record, datetime.now(UTC))
 
-    def guard(self, role: Required, app: ASGIApp) -> ASGIApp:
-        """Wrap ``app`` so that it only serves requests whose ``Authorization: Bearer`` token allows ``role``."""
-        return _Guarded(self, role, app)
+    def guard(self, role: Required, app: ASGIApp, *, one_run: bool = False) -> ASGIApp:
+        """Wrap ``app`` so that it only serves requests whose ``Authorization: Bearer`` token allows ``role``.
+
+        Args:
+            one_run: also serve tokens for one run, which anybody may have. If the path has the parameter ``run``, it
+                must be the token's. Otherwise ``app`` itself must keep to ``Grant.run``.
+        """
+        return _Guarded(self, role, app, one_run)
 
     async def _follow(self, bus: Bus, known: asyncio.Event) -> None:
         async for records in bus.tokens.changes():
@@ -143,10 +148,11 @@ class Access:
 
 class _Guarded:
     # A class, because Starlette's router treats a plain function as an endpoint and not as an ASGI application.
-    def __init__(self, access: Access, role: Required, app: ASGIApp) -> None:
+    def __init__(self, access: Access, role: Required, app: ASGIApp, one_run: bool) -> None:
         self._access = access
         self._role = role
         self._app = app
+        self._one_run = one_run
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def send_private(message: Message) -> None:
@@ -158,10 +164,18 @@ class _Guarded:
 
         try:
             scope[GRANT] = await self._access.check(_bearer(scope), self._role, address_of(scope))
+            self._check_run(scope[GRANT], scope["path_params"].get("run"))
         except AccessRefusedError as error:
             await refusal(error)(scope, receive, send_private)
             return
         await self._app(scope, receive, send_private)
+
+    def _check_run(self, grant: Grant, run: str | None) -> None:
+        """Refuse a token for one run, unless the path is open to it. The answer is the same whether ``run`` exists."""
+        if run is not None and not grant.opens(run):
+            raise AccessRefusedError("one_run", f"this token opens only the run {grant.run}")
+        if grant.run is not None and not self._one_run:
+            raise AccessRefusedError("one_run", f"this needs a token for all runs, but this one is for {grant.run}")
 
 
 def aborted_with_token(app: ASGIApp) -> ASGIApp:

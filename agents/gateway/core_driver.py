@@ -349,6 +349,8 @@ class CoreDriver:
 
         try:
             grant = await self.access.check(hello.token, "train", connection.address)
+            if grant.run is not None:
+                hello = hello.model_copy(update={"client": self._signer.pseudonym(hello.client, grant.name)})
             # The client may hold leases from another gateway process. Their signatures show that they are genuine.
             may_bring = self.core.pool.may_bring
             unknown = [lease for lease in dict.fromkeys(hello.resume) if may_bring(hello.client, lease)]

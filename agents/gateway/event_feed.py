@@ -10,8 +10,8 @@ from starlette.responses import PlainTextResponse
 from starlette.types import Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
-from fedbus.agents.core.schemas.events import Progress, RunStarted
-from fedbus.agents.gateway.access import GRANT, refusal
+from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, Progress, RunStarted
+from fedbus.agents.gateway.access import GRANT, address_of, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.helpers import run_of_helper
 from fedbus.bus.client import CaughtUp
@@ -66,13 +66,16 @@ class EventFeed:
             grant: Grant = scope[GRANT]
             token_ended = asyncio.Event()
             try:
-                with grant.open_feed(self._max_token_watchers), grant.notifying(lambda _: token_ended.set()):
+                with (
+                    grant.open_feed(self._max_token_watchers, address_of(scope)),
+                    grant.notifying(lambda _: token_ended.set()),
+                ):
                     if await self._is_unknown(run, grant, waits=query.get("wait") != "0"):
                         await PlainTextResponse(f"there is no run {run} [run_unknown]\n", 404)(scope, receive, send)
                         return
                     await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
                     if scope["method"] != "HEAD":
-                        await self._feed(run, int(since), token_ended, receive, send)
+                        await self._feed(run, int(since), grant, token_ended, receive, send)
                     else:
                         await send({"type": "http.response.body", "body": b""})
             except AccessRefusedError as error:
@@ -86,10 +89,12 @@ class EventFeed:
             return await run_of_helper(self._bus, run, grant.helper) is None
         return not waits and await self._bus.find(filter_of(RunStarted, run=run)) is None
 
-    async def _feed(self, run: str, since: int, token_ended: asyncio.Event, receive: Receive, send: Send) -> None:
+    async def _feed(
+        self, run: str, since: int, grant: Grant, token_ended: asyncio.Event, receive: Receive, send: Send
+    ) -> None:
         queue: asyncio.Queue[str] = asyncio.Queue(CAPACITY)
         async with (
-            background(self._queue_events(run, since, queue)),
+            background(self._queue_events(run, since, grant, queue)),
             background(self._queue_progress(run, queue)),
             background(_write(queue, send)),
         ):
@@ -103,11 +108,14 @@ class EventFeed:
         if not disconnected.done() or disconnected.cancelled():
             await send({"type": "http.response.body", "body": b"", "more_body": False})
 
-    async def _queue_events(self, run: str, since: int, queue: asyncio.Queue[str]) -> None:
+    async def _queue_events(self, run: str, since: int, grant: Grant, queue: asyncio.Queue[str]) -> None:
         async with self._bus.follow(events_of(run), after=since) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
                     await queue.put(f"event: caught-up\ndata: {since}\n\n")
+                    continue
+                if grant.run is not None and isinstance(item.event.data, OpenRunsCheckpoint):
+                    # This event names other runs.
                     continue
                 # The reader may request the event's objects next. The gateway must know by then which ones are secret.
                 await self._driver.reached(item.sequence, within_s=LAG_S)

@@ -17,6 +17,8 @@ from fedbus.bus.schemas.subjects import filter_of
 
 SIGNATURE_CHARACTERS = 20
 """Hexadecimal digits, which make 80 bits: too many to guess, and short enough for the name of a lease."""
+PSEUDONYM_CHARACTERS = 12
+"""Hexadecimal digits, which make 48 bits. Each attempt to hit another client's pseudonym takes a connection."""
 LEASE_LOOKUP_S = 3.0
 """Seconds to find the tasks in the stream: less than the timeout of a handshake, so that the client gets an answer."""
 
@@ -37,6 +39,14 @@ class LeaseSigner:
         """Return the signature of a client's lease; ``lease`` is its name without signature."""
         text = f"{client}/{token}/{lease}".encode()
         return hmac.new(self._secret, text, hashlib.sha256).hexdigest()[:SIGNATURE_CHARACTERS]
+
+    def pseudonym(self, client: str, token: str) -> str:
+        """Return the name under which all gateways know a client of a token for one run.
+
+        Everybody may have such a token, and read the names of clients in the run's events. The pseudonym does not
+        reveal the name with which one could replace the client. Nor can the client take a name of another token.
+        """
+        return f"visitor-{self.sign(client, token, 'name')[:PSEUDONYM_CHARACTERS]}"
 
     async def verify(self, client: str, token: str, leases: Iterable[str]) -> list[LeaseRecord]:
         """Return the leases with a valid signature and an existing task.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import re
@@ -13,8 +14,9 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.gateway.access import GRANT, refusal
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.core_driver import LAG_S, CoreDriver
 from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
+from fedbus.agents.gateway.run_objects import RunObjects
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
 
@@ -58,7 +60,8 @@ def parse_range(header: str | None, size: int) -> tuple[int, int] | None:
 class Objects:
     """The endpoint ``GET /objects/<sha256>``.
 
-    Objects that clients may not read, such as held-out examples, get the same response as missing objects.
+    Objects that clients may not read, such as held-out examples, get the same response as missing objects. For a token
+    for one run, these are also all objects that ``RunObjects`` does not list.
     """
 
     def __init__(self, driver: CoreDriver) -> None:
@@ -67,6 +70,7 @@ class Objects:
         self._location = driver.location
         self._refs: OrderedDict[str, Ref] = OrderedDict()
         self._cache = driver.object_cache
+        self._of_runs = RunObjects(driver.bus)
         self.served_bytes = 0
 
     async def __call__(self, request: Request) -> Response:
@@ -76,17 +80,14 @@ class Objects:
             return _not_ready()
         if not SHA256_PATTERN.fullmatch(sha256):
             return _missing()
-        if self._driver.runs.is_secret(sha256) is None:
-            # No open run needs the object. Whether it is secret depends on finished runs.
-            try:
-                await self._driver.recalled()
-            except TimeoutError:
-                return _not_ready()
-        if self._driver.runs.is_secret(sha256):
-            return _missing()
+        grant: Grant = request.scope[GRANT]
+        try:
+            if await self._is_hidden(sha256, grant):
+                return _missing()
+        except (TimeoutError, FedbusError):
+            return _not_ready()
         try:
             ref = await self._find(sha256)
-            grant: Grant = request.scope[GRANT]
             if ref is not None and ref.media_type != DOCUMENT and not grant.allows("train"):
                 message = f"this token has the role {grant.role}, but train is required"
                 return refusal(AccessRefusedError("role", message))
@@ -98,6 +99,16 @@ class Objects:
                 return _missing()
             log.error("cannot read an object: %s", error)
             return PlainTextResponse("the object cannot be read\n", 502)
+
+    async def _is_hidden(self, sha256: str, grant: Grant) -> bool:
+        if grant.run is not None:
+            async with asyncio.timeout(LAG_S):
+                if not await self._of_runs.has(grant.run, sha256):
+                    return True
+        if self._driver.runs.is_secret(sha256) is None:
+            # No open run needs the object. Whether it is secret depends on finished runs.
+            await self._driver.recalled()
+        return bool(self._driver.runs.is_secret(sha256))
 
     async def _find(self, sha256: str) -> Ref | None:
         # An edge site keeps its users' examples in local files.
@@ -155,4 +166,4 @@ def _missing() -> Response:
 
 
 def _not_ready() -> Response:
-    return PlainTextResponse("the gateway is still starting\n", 503, {"Retry-After": "1"})
+    return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})

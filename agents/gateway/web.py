@@ -330,7 +330,7 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
 
     routes = [
         *Telemetry("gateway", [source], driver.bus).routes(guard=partial(guard, "watch")),
-        Route("/me", guard("watch", endpoint(me))),
+        Route("/me", guard("watch", endpoint(me), one_run=True)),
         control("/runs/new", run_control.form, "GET"),
         control("/runs/check", run_control.check),
         control("/runs/{run}/rounds", run_control.start_round),
@@ -343,12 +343,12 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
         control("/data/{id}/files", data.receive),
         control("/data/{id}/prepare", data.prepare),
         control("/data/{id}/delete", data.delete),
-        Route("/runs", guard("watch", endpoint(runs)), methods=["GET"]),
+        Route("/runs", guard("watch", endpoint(runs), one_run=True), methods=["GET"]),
         control("/runs", run_control.start),
-        Route("/runs/{run}/events", guard("any", feed)),
-        Route("/runs/{run}/standardisation", guard("train", endpoint(standardisation))),
-        Route("/runs/{run}/schema", guard("train", endpoint(schema))),
-        Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)))),
+        Route("/runs/{run}/events", guard("any", feed, one_run=True)),
+        Route("/runs/{run}/standardisation", guard("train", endpoint(standardisation), one_run=True)),
+        Route("/runs/{run}/schema", guard("train", endpoint(schema), one_run=True)),
+        Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)), one_run=True)),
         Route("/runs/{run}/rounds/{round:int}/users/{user}/audit", guard("train", endpoint(audits))),
         Route("/clients", guard("admin", endpoint(clients))),
         of_helper("runs", helpers.runs, "GET"),
@@ -361,7 +361,7 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
         # Earlier names of paths above, for dashboards that were opened before an upgrade.
         control("/form", run_control.form, "GET"),
         control("/runs/{run}/end", run_control.cancel),
-        Route("/runs/{run}/scaling", guard("train", endpoint(standardisation))),
+        Route("/runs/{run}/scaling", guard("train", endpoint(standardisation), one_run=True)),
         dashboard,
     ]
     headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | _transport_security(settings)

@@ -25,6 +25,7 @@ Role = Literal["watch", "train", "admin"]
 """Roles of join tokens at the gateway. They are independent of the roles that log in to the broker."""
 TokenRole = Literal[Role, "help"]
 """``help`` is the role of a helper of protected runs. It includes no other role, and no other role includes it."""
+ROLES_FOR_ONE_RUN: tuple[Role, ...] = ("watch", "train")
 TokenId = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{12}$")]
 
 
@@ -40,11 +41,16 @@ class TokenLimits(Frozen):
 
 
 class TokenRecord(Frozen):
-    """The stored record of a join token, without its secret."""
+    """The stored record of a join token, without its secret.
+
+    Every version skips a record with a field that it does not know. So an earlier gateway refuses a token for one run,
+    and does not take it for a token for all runs.
+    """
 
     id: TokenId
     role: TokenRole
     helper: Name | None = optional(None, "only with the role help: the name of the helper that may use the token")
+    run: Name | None = optional(None, "only with the roles watch and train: the only run that the token opens")
     sha256: Sha256 = Field(description="hash of the whole token; the token is random, so a slow hash is not needed")
     note: str = Field(default="", max_length=100)
     limits: TokenLimits = TokenLimits()
@@ -56,6 +62,12 @@ class TokenRecord(Frozen):
     def _helps_under_one_name(self) -> Self:
         if (self.role == "help") != (self.helper is not None):
             raise ValueError("a token has the name of a helper exactly if its role is help")
+        return self
+
+    @model_validator(mode="after")
+    def _watches_or_trains_in_one_run(self) -> Self:
+        if self.run is not None and self.role not in ROLES_FOR_ONE_RUN:
+            raise ValueError("a token for one run has the role watch or train")
         return self
 
     @property
@@ -76,11 +88,12 @@ def new_token(
     role: TokenRole,
     *,
     helper: str | None = None,
+    run: str | None = None,
     note: str = "",
     limits: TokenLimits | None = None,
     expires: datetime | None = None,
 ) -> tuple[str, TokenRecord]:
-    """Create a join token.
+    """Create a join token, for all runs or only for ``run``.
 
     Returns:
         The token, which is not stored and cannot be shown again, and the record to store.
@@ -91,6 +104,7 @@ def new_token(
         id=name,
         role=role,
         helper=helper,
+        run=run,
         sha256=digest_of(token),
         note=note,
         limits=limits or TokenLimits(),

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import hmac
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -38,9 +38,10 @@ class AccessRefusedError(FedbusError):
     """The gateway refuses a client or a request because of its token.
 
     Attributes:
-        code: ``token`` if the token is not valid, ``role`` if its role is not sufficient, ``token_full`` and
-            ``too_many_feeds`` if it has no free connection or event feed, ``too_many_failures`` after many wrong tokens
-            from the same address, ``away`` if the broker does not answer and the client's leases cannot be checked.
+        code: ``token`` if the token is not valid, ``role`` if its role is not sufficient, ``one_run`` if it is for
+            one run and the request needs more, ``token_full`` and ``too_many_feeds`` if it has no free connection or
+            event feed, ``too_many_failures`` after many wrong tokens from the same address, ``away`` if the broker does
+            not answer and the client's leases cannot be checked.
     """
 
     def __init__(self, code: str, message: str) -> None:
@@ -77,7 +78,7 @@ class Grant:
         max_clients: limit for ``clients``; None for no limit.
         rate_limit: limits the bytes per second that its clients send together.
         clients: number of connected clients.
-        feeds: number of open event feeds, the HTTP responses that send a run's events as they happen.
+        feeds: by IP address, the number of open event feeds: HTTP responses that send a run's events as they happen.
         on_end: callbacks that get the reason when the token expires or is revoked.
         helper: with the role ``help``, the only helper that the token speaks for.
         run: the only run that the token opens; None for all runs.
@@ -88,7 +89,7 @@ class Grant:
     max_clients: int | None = None
     rate_limit: TokenBucket = field(default_factory=lambda: TokenBucket(None))
     clients: int = 0
-    feeds: int = 0
+    feeds: Counter[str] = field(default_factory=Counter)
     on_end: set[Callable[[str], None]] = field(default_factory=set)
     helper: str | None = None
     run: str | None = None
@@ -103,19 +104,22 @@ class Grant:
             self.on_end.discard(callback)
 
     @contextlib.contextmanager
-    def open_feed(self, limit: int) -> Iterator[None]:
+    def open_feed(self, limit: int, address: str = "") -> Iterator[None]:
         """Count an event feed until the block ends.
 
         Raises:
-            AccessRefusedError: the token already has ``limit`` open feeds.
+            AccessRefusedError: the token already has ``limit`` open feeds. A token for one run may be public, so one
+                address gets only half of them.
         """
-        if self.feeds >= limit:
+        if self.feeds.total() >= limit:
             raise AccessRefusedError("too_many_feeds", f"this token has {limit} open event feeds, which is the maximum")
-        self.feeds += 1
+        if self.run is not None and 2 * self.feeds[address] >= limit:
+            raise AccessRefusedError("too_many_feeds", "your address has half of this token's event feeds")
+        self.feeds[address] += 1
         try:
             yield
         finally:
-            self.feeds -= 1
+            self.feeds -= Counter([address])
 
     def allows(self, role: Required) -> bool:
         """Return whether the token's role includes ``role``. An open gateway allows everything."""
@@ -124,6 +128,10 @@ class Grant:
         if role == "help" or self.role == "help":
             return False
         return ROLES.index(self.role) >= ROLES.index(role)
+
+    def opens(self, run: str) -> bool:
+        """Return whether the token is for this run, or for all runs."""
+        return self.run in (None, run)
 
     def enter(self) -> None:
         """Count a new client.
@@ -239,11 +247,9 @@ class AccessTable:
             raise AccessRefusedError("token", "the join token is wrong" if token else "a join token is required")
         if (ended := record.ended(now)) is not None:
             raise AccessRefusedError("token", ended)
-        limits = record.limits
-        return self._grants.setdefault(
-            record.id,
-            Grant(record.id, record.role, limits.clients, TokenBucket(limits.bytes_per_s), helper=record.helper),
-        )
+        rate_limit = TokenBucket(record.limits.bytes_per_s)
+        grant = Grant(record.id, record.role, record.limits.clients, rate_limit, helper=record.helper, run=record.run)
+        return self._grants.setdefault(record.id, grant)
 
     def _end(self, grant: Grant, reason: str) -> None:
         for callback in list(grant.on_end):

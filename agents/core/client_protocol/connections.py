@@ -81,6 +81,10 @@ class ClientSession:
         """True if the client can do the tasks of protected runs."""
         return self.hello is not None and self.hello.protection
 
+    def is_barred_from(self, run: str) -> bool:
+        """Return whether the client has refused the run, or has a token for another one."""
+        return run in self.refused_runs or (self.grant is not None and not self.grant.opens(run))
+
     def wants_object(self, ref: Ref) -> bool:
         """Return whether to push this object to the client now, and remember it as pushed if so."""
         if not self.takes_objects or ref.size > MAX_GIVEN_BYTES or ref.sha256 in self.pushed:
@@ -167,6 +171,8 @@ class ClientRegistry:
         older = self._clients.get(name)
         if older is None and len(self._clients) >= self._limits.max_clients:
             raise ProtocolError("full", "the gateway has the maximum number of clients")
+        if grant.run is not None:
+            self._check_address(connection.address, grant, older)
         if older is None or older.grant is not grant:
             try:
                 grant.enter()
@@ -176,6 +182,12 @@ class ClientRegistry:
                 older.grant.leave()
         connection.hello, connection.grant = hello, grant
         self._clients[name] = connection
+
+    def _check_address(self, address: str, grant: Grant, replaced: ClientSession | None) -> None:
+        """Keep one visitor from taking all connections of a public token."""
+        others = (each for each in self._clients.values() if each.grant is grant and each is not replaced)
+        if sum(each.address == address for each in others) >= (limit := self._limits.max_address_clients):
+            raise ProtocolError("token_full", f"this token has {limit} clients at your address, which is the maximum")
 
     def remove(self, connection: ClientSession) -> bool:
         """Remove a closed connection; return False if it was not registered or a newer one has replaced it."""

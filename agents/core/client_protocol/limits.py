@@ -29,6 +29,9 @@ class Limits(BaseModel):
         description="seconds between a client's pings. A client that is silent for three times as long is disconnected",
     )
     max_clients: int = Field(default=1_000, ge=1, le=100_000, description="connected clients")
+    max_address_clients: int = Field(
+        default=32, ge=1, le=100_000, description="connected clients at one IP address that share a token for one run"
+    )
     max_upload_bytes: int = Field(default=1 << 30, ge=1, description="size of an update")
     chunk_bytes: int = Field(
         default=MAX_CHUNK_BYTES,

@@ -9,7 +9,7 @@ in the background (``recall``). Until that is complete, only the objects that op
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Set
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
@@ -229,13 +229,13 @@ class Runs:
         """Return False only for an open plain run. A task can arrive before the gateway has read its run's start."""
         return name not in self._open or self._open[name].config.protection is not None
 
-    def closed_to(self, refused: Set[str], *, can_mask: bool) -> list[str]:
+    def closed_to(self, is_barred: Callable[[str], bool], *, can_mask: bool) -> list[str]:
         """Return the open runs of which a client gets no task."""
-        return [name for name, run in self._open.items() if name in refused or (run.config.protection and not can_mask)]
+        return [name for name, run in self._open.items() if is_barred(name) or (run.config.protection and not can_mask)]
 
-    def has_nothing_for(self, refused: Set[str], *, can_mask: bool) -> bool:
+    def has_nothing_for(self, is_barred: Callable[[str], bool], *, can_mask: bool) -> bool:
         """Return whether a client is left out of some open run, while none of the other runs has an open round."""
-        closed = self.closed_to(refused, can_mask=can_mask)
+        closed = self.closed_to(is_barred, can_mask=can_mask)
         others = (run for name, run in self._open.items() if name not in closed)
         return bool(closed) and not any(run.planned and not run.rounds[run.planned].over for run in others)
 

@@ -8,7 +8,8 @@ open task existed.
 A client's capacity and rank depend on its faults and on the speed of its device. A client is *proven* if it has had an
 accepted update since it last exceeded a timeout.
 
-A client *takes* the tasks of a run unless it has refused the run, or the run is protected and the client cannot mask.
+A client *takes* the tasks of a run unless its token is for another run, it has refused the run, or the run is
+protected and the client cannot mask.
 """
 
 from __future__ import annotations
@@ -275,7 +276,7 @@ class TaskScheduler:
         count, free_of_token = 0, dict[str, int]()
         for client, places in self._places.items():
             connection = self._clients.get(client)
-            if connection is None or self._runs.has_nothing_for(connection.refused_runs, can_mask=connection.can_mask):
+            if not connection or self._runs.has_nothing_for(connection.is_barred_from, can_mask=connection.can_mask):
                 continue
             token = connection.token
             if token not in free_of_token:
@@ -324,7 +325,7 @@ class TaskScheduler:
 
     def _takes(self, client: str, run: str) -> bool:
         connection = self._clients.get(client)
-        if connection is None or run in connection.refused_runs:
+        if connection is None or connection.is_barred_from(run):
             return False
         return connection.can_mask or not self._runs.may_be_protected(run)
 

@@ -55,10 +55,14 @@ WORK = {
 """The job of each agent, for the message that it is missing."""
 NO_CLIENT = "no client is connected; start one: fedbus client --native 1, or open the dashboard: fedbus dashboard"
 UNABLE = (
-    "every connected client has refused this run, or cannot mask updates; read why in the clients' logs or tabs, "
-    "upgrade fedbus there, or start another client: fedbus client --native 1"
+    "every connected client has refused this run, or cannot mask updates, or has a token for another run; "
+    "read why in the clients' logs or tabs, upgrade fedbus there, or start another client: "
+    "fedbus client --native 1"
 )
-UNWILLING = "every connected client has refused this run, which does not mask updates; start a run with --protect"
+UNWILLING = (
+    "every connected client has refused this run, which does not mask updates, or has a token for another run; "
+    "start a run with --protect, or another client: fedbus client --native 1"
+)
 OPEN_RUNS_POLL_S = 1.0
 """Seconds between two checks whether the runs advance."""
 MAX_RUNS = 10

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, get_args
 
 import typer
 
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.bus.schemas.subjects import valid_token
-from fedbus.bus.schemas.tokens import TokenLimits, TokenRecord, TokenRole, new_token
+from fedbus.bus.schemas.tokens import ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token
 
 app = typer.Typer(
     no_args_is_help=True, help="Create, list and revoke tokens for watching, training, administration and helpers."
@@ -56,6 +58,14 @@ async def create(
         ),
     ],
     name: Annotated[str, typer.Option("--name", help="With the role help: the name of the helper.")] = "",
+    run: Annotated[
+        str | None,
+        typer.Option(
+            "--run",
+            help="With the role watch or train: the only run that the token opens, as needed in a public page. "
+            "The run may start later. Default: all runs.",
+        ),
+    ] = None,
     note: Annotated[
         str, typer.Option("--note", help="Note about the token's purpose, shown by fedbus token list.")
     ] = "",
@@ -76,14 +86,20 @@ async def create(
     """Create a token and print it. It cannot be shown again, because only its hash is stored."""
     if (parse_role(role) == "help") != bool(name):
         raise typer.BadParameter("--role help and --name go together: such a token belongs to one helper")
+    if run is not None and role not in ROLES_FOR_ONE_RUN:
+        raise typer.BadParameter(f"--run needs --role watch or --role train: the role {role} is not for one run")
+    run = None if run is None else valid_token(run)
     helper = valid_token(name) if name else None
     until = datetime.now(UTC) + parse_duration(expires) if expires else None
     limits = TokenLimits(clients=clients, bytes_per_s=rate)
-    token, record = new_token(parse_role(role), helper=helper, note=note[:100], limits=limits, expires=until)
+    token, record = new_token(parse_role(role), helper=helper, run=run, note=note[:100], limits=limits, expires=until)
     async with connected("token", writes=True) as bus:
         await bus.tokens.put(record)
     typer.echo(token)
     errors.print(f"token {record.id}, role {record.role}{_limits(record)}. It cannot be shown again.", style="dim")
+    if run is not None:
+        for line in _how_to_use(token, record):
+            errors.print(line, soft_wrap=True)
 
 
 @app.command("list")
@@ -117,8 +133,28 @@ async def revoke(
     console.print(f"{record.id} is revoked")
 
 
+def _how_to_use(token: str, record: TokenRecord) -> list[str]:
+    """Return a link for a token for one run, and if it may train, the lines for a web page."""
+    known = read_connection()
+    gateway = (os.environ.get("FEDBUS_GATEWAY_URL") or (known and known.gateway_url) or DEFAULT_GATEWAY_URL).rstrip("/")
+    if record.role == "watch":
+        return [f"link: {gateway}/#/runs/{record.run}?token={token}"]
+    lines = [
+        f"link: {gateway}/#/train?token={token}",
+        "in a web page whose origin is in FEDBUS_GATEWAY_ORIGINS (docs/any_page.md):",
+        f'  <script type="module" src="{gateway}/client-element.js"></script>',
+        f'  <fedbus-client gateway="{gateway}" token="{token}"></fedbus-client>',
+        f"Everybody who has it can read the models and examples of {record.run}, and send updates (docs/security.md).",
+    ]
+    if record.limits.clients is None:
+        lines.append("Without --clients, its clients can take all connections of the gateway.")
+    return lines
+
+
 def _limits(record: TokenRecord) -> str:
     limits, text = record.limits, f", helper {record.helper}" if record.helper else ""
+    if record.run is not None:
+        text += f", only run {record.run}"
     if limits.clients is not None:
         text += f", {limits.clients} clients at once"
     if limits.bytes_per_s is not None:

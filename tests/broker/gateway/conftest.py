@@ -259,9 +259,11 @@ async def reading(gateway: Gateway, token: str = "") -> AsyncIterator[httpx.Asyn
         yield client
 
 
-async def granted(bus: Bus, role: Role, limits: TokenLimits | None = None, expires: datetime | None = None) -> str:
+async def granted(
+    bus: Bus, role: Role, limits: TokenLimits | None = None, expires: datetime | None = None, *, run: str | None = None
+) -> str:
     """Create a token."""
-    token, record = new_token(role, limits=limits, expires=expires)
+    token, record = new_token(role, run=run, limits=limits, expires=expires)
     await bus.tokens.put(record)
     return token
 

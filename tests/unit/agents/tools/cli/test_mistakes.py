@@ -29,6 +29,8 @@ MISTAKES = {
     "client --native 1 --engine ort": "there is no engine 'ort', only onnxruntime, ort-training",
     "clients --gateway ftp://here": "'ftp://here' is not like http://",
     "token create --role king": "'king' is not one of watch,",
+    "token create --role admin --run shop": "--run needs --role watch or --role train",
+    "token create --role train --run ''": "'' cannot be a name",
     "token create --role train --expires soon": "'soon' is not like 90s",
     "demo --clients native:1 --data none": "none",
     "demo --clients native:1 --users 1000 --images 1000": "examples",

@@ -1,0 +1,109 @@
+"""Find out which objects a token for one run may download.
+
+Objects are named by their content, and several runs can share one. So an object belongs to a run if an event of the run
+names it. The events are read from the stream on demand, which works alike for open and finished runs, and after a
+restart.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from dataclasses import dataclass, field
+
+from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    ModelEvaluated,
+    ModelPublished,
+    RoundPlanned,
+    RunStarted,
+    TaskAssigned,
+)
+from fedbus.agents.core.schemas.task_spec import ManifestFiles
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.interface import EventBus, stored_events
+from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.subjects import events_of
+from fedbus.bus.schemas.values import Ref
+
+
+@dataclass
+class _Index:
+    """The objects that a run's events name, up to the stream sequence ``through``.
+
+    Attributes:
+        states: by user, the digest of the state that the user's latest task begins with.
+    """
+
+    through: int = 0
+    digests: set[str] = field(default_factory=set)
+    states: dict[str, str] = field(default_factory=dict)
+    reading: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def __contains__(self, sha256: str) -> bool:
+        return sha256 in self.digests or sha256 in self.states.values()
+
+
+class RunObjects:
+    """The artifacts, models, specs, examples and evaluations of runs, and the states that their latest tasks need.
+
+    Updates and the sums of masks are left out, because visitors train on private examples. So is everything that
+    ``_shared_by`` does not list. Only runs with a token are indexed, so clients cannot make the gateway read others.
+    """
+
+    def __init__(self, bus: EventBus) -> None:
+        self._bus = bus
+        self._indexes = defaultdict[str, _Index](_Index)
+
+    async def has(self, run: str, sha256: str) -> bool:
+        """Return whether the object belongs to the run. If the call is cancelled, the next one continues its reading.
+
+        Raises:
+            FedbusError: the run's manifest cannot be read.
+        """
+        index = self._indexes[run]
+        if sha256 in index:
+            return True
+        # Ask the broker, because a client can get a task before this gateway has read the task's event.
+        newest = await self._bus.newest(events_of(run))
+        # Without a result, the newest message may merely be invalid.
+        wanted = index.through + 1 if newest is None else newest.sequence
+        if wanted > index.through:
+            async with index.reading:
+                if wanted > index.through:
+                    await self._read(run, index)
+        return sha256 in index
+
+    async def _read(self, run: str, index: _Index) -> None:
+        async with contextlib.aclosing(stored_events(self._bus, events_of(run), after=index.through)) as events:
+            async for stored in events:
+                data = stored.event.data
+                index.digests.update(ref.sha256 for ref in await self._shared_by(data))
+                if isinstance(data, TaskAssigned) and data.state is not None:
+                    index.states[data.user] = data.state.sha256
+                index.through = stored.sequence
+
+    async def _shared_by(self, data: Payload) -> list[Ref]:
+        match data:
+            case RunStarted():
+                return [data.artifacts, data.base_model, *await self._files_of(data.artifacts)]
+            case ImagesLabelled():
+                return [data.shard]
+            case RoundPlanned():
+                return [data.base_model, data.spec, *filter(None, [data.server_state])]
+            case TaskAssigned():
+                return [data.shard, data.spec]
+            case ModelPublished():
+                return [data.model]
+            case ModelEvaluated():
+                return [data.details]
+        return []
+
+    async def _files_of(self, manifest: Ref) -> list[Ref]:
+        try:
+            files = ManifestFiles.model_validate_json(await self._bus.objects.get(manifest))
+        except (ObjectMissingError, ValueError):
+            # The client gets the error when it reads the manifest.
+            return []
+        return [reference.ref for reference in references(files)]
