@@ -8,6 +8,7 @@ WORKDIR /page
 COPY browser_client/package.json browser_client/package-lock.json browser_client/.npmrc ./
 RUN npm ci --no-audit --no-fund
 COPY browser_client/ ./
+COPY LICENSE /LICENSE
 RUN npm run build
 
 FROM ${PYTHON_BASE} AS packages

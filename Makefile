@@ -7,9 +7,9 @@ PAGE := browser_client
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 # Some machines forbid Python to keep compiled modules, and tests start hundreds of processes.
 export PYTHONDONTWRITEBYTECODE :=
-PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/plugins $(PAGE)/public $(PAGE)/index.html $(PAGE)/viewer.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig.json -type f 2>/dev/null)
+PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/index.html $(PAGE)/viewer.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-dev demo example table wheel test test-docs test-large test-upgrade lint format docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-dev demo example table wheel client test test-docs test-large test-upgrade lint format docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
 
 help:           ## Say what can be made.
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
@@ -42,6 +42,10 @@ wheel: | $(VENV)/bin/python  ## Build a wheel with page, sample and base model i
 	@rm -rf build/wheel
 	@$(PY) -m pip wheel -q --disable-pip-version-check --no-deps -w build/wheel .
 	@ls build/wheel/*.whl
+
+client: setup  ## Pack the npm package for other sites' pages: build/client/fedbus-client-*.tgz.
+	@rm -rf build/client
+	@$(VENV)/bin/fedbus client-package -o build/client $(ARGS)
 
 test:           ## Pass all tests: ruff, mypy, layers, tsc, Vitest, pytest with real broker and browser.
 	@sh .ci/needs.sh test

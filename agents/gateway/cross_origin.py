@@ -130,4 +130,4 @@ class CrossOrigin:
 
 
 def _refusal(text: str) -> ASGIApp:
-    return PlainTextResponse(f"{text} [origin_refused]\n", 403)
+    return PlainTextResponse(f"{text}\n", 403)

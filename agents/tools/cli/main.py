@@ -49,6 +49,7 @@ COMMANDS = {
         "data": "fedbus.agents.tools.cli.data:app",
         "model": "fedbus.agents.tools.cli.model:app",
         "evaluate": "fedbus.agents.tools.cli.evaluate:evaluate",
+        "client-package": "fedbus.agents.tools.cli.client_package:client_package",
     },
     "Operate": {
         "doctor": "fedbus.agents.tools.cli.doctor:doctor",

@@ -33,9 +33,9 @@ MISSING = "/objects/" + "0" * 64
 
 def build_in(folder: Path) -> None:
     """Write a dashboard with the package's real manifest, in which each other file contains its name."""
-    (folder / "package" / "types").mkdir(parents=True)
+    (folder / "package" / "types" / "package").mkdir(parents=True)
     manifest = Path(shutil.copy(PACKAGES / "browser_client" / "package" / "package.json", folder / "package"))
-    for name in ["index.html", "package/types/client.d.ts", *json.loads(manifest.read_text())["files"]]:
+    for name in ["index.html", "package/types/package/client.d.ts", *json.loads(manifest.read_text())["files"]]:
         if name != "types":
             (folder / name).write_text(name)
     (folder / "client.js.gz").write_bytes(gzip.compress(b"client.js"))
@@ -148,7 +148,7 @@ async def test_every_page_can_load_the_package_without_a_token(bus: Bus, tmp_pat
         assert (other.status_code, info.package in other.text) == (404, True)
 
     with tarfile.open(fileobj=io.BytesIO(first.content)) as archive:
-        assert {"package/client.js", "package/types/client.d.ts"} < set(archive.getnames())
+        assert {"package/client.js", "package/types/package/client.d.ts"} < set(archive.getnames())
         assert "package/index.html" not in archive.getnames()
         manifest = json.load(archive.extractfile("package/package.json") or io.BytesIO())
     assert info.package == f"{manifest['name']}-{manifest['version']}.tgz"
