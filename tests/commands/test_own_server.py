@@ -20,6 +20,7 @@ from tests.conftest import wait_for
 
 PAGE = (ROOT / "docs" / "deployment.md").read_text()
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+SHOP = "https://shop.example"
 NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}
 http {{
 access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
@@ -66,7 +67,7 @@ async def test_the_page_leads_to_a_finished_run_and_a_second_client(shell: Shell
 
 async def start_gateway(shell: Shell) -> tuple[str, str]:
     """Start fedbus, and return the gateway's port and an administrator's token."""
-    up = await shell.start("up", "--nats-port", "0", "--port", "0")
+    up = await shell.start("up", "--nats-port", "0", "--port", "0", FEDBUS_GATEWAY_ORIGINS=SHOP)
     await up.says("Stop with Ctrl-C", within_s=120)
     return re.findall(r"http://127.0.0.1:(\d+)/\S*token=(\S+)", up.said)[0]
 
@@ -113,6 +114,9 @@ async def test_a_proxy_of_the_page_forwards_a_round_its_events_and_an_upload(she
             f"/data/{upload}/files", content=body, headers={"Content-Type": "application/octet-stream"}
         )
         assert sent.is_success, sent.text
+        asked = await http.options("/runs", headers={"Origin": SHOP, "Access-Control-Request-Method": "GET"})
+        assert (asked.status_code, asked.headers["access-control-allow-origin"]) == (200, SHOP)
+        assert (await http.get("/client.json", headers={"Origin": url})).json()["origin_allowed"]
 
 
 async def test_a_client_ends_behind_a_proxy_that_drops_upgrades(shell: Shell) -> None:
