@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack, ExitStack, suppress
 from dataclasses import dataclass, field
@@ -368,19 +368,20 @@ class CoreDriver:
         """Fetch tasks for the core. Acknowledge those of users at other sites, whose own gateways assign them."""
         here: list[EventDelivery] = []
         elsewhere: list[EventDelivery] = []
-        needed: list[Ref] = []
+        needed = defaultdict[str, list[Ref]](list)
         for delivery in await self._consumer.fetch(count, wait_s):
             task = delivery.stored.event.data
             if isinstance(task, TaskAssigned) and self.location.has(task.shard):
                 here.append(delivery)
-                needed += (ref for ref in (task.shard, task.state) if ref is not None)
+                needed[task.run] += (ref for ref in (task.shard, task.state) if ref is not None)
             else:
                 elsewhere.append(delivery)
         await gather_or_cancel(delivery.ack(noted=False) for delivery in elsewhere)
         if any(connection.takes_objects for _, connection in self.core.clients):
             with suppress(TimeoutError):
                 async with asyncio.timeout(PREFETCH_S):
-                    await self.object_cache.prefetch(needed)
+                    awaited = filter(self.core.pool.scheduler.is_awaited, needed)
+                    await self.object_cache.prefetch([ref for run in awaited for ref in needed[run]])
         crash_point("gateway.delivered")
         self.core.fetched(here, time.monotonic())
         crash_point("gateway.leased")

@@ -23,6 +23,7 @@ from fedbus.agents.core.client_protocol.effects import (
     ReturnTask,
     TaskDelivery,
 )
+from fedbus.agents.core.client_protocol.kept_tasks import KeptTasks
 from fedbus.agents.core.client_protocol.leases import (
     MOST_HOLDERS,
     Lease,
@@ -39,6 +40,7 @@ from fedbus.agents.core.client_protocol.messages import Assignment, ProtocolErro
 from fedbus.agents.core.client_protocol.runs import Ended, Runs
 from fedbus.agents.core.client_protocol.task_deadlines import DeclinedTasks, TaskDeadlines
 from fedbus.agents.core.client_protocol.task_scheduler import (
+    MAX_FETCH,
     Eligibility,
     RankedQueue,
     Reputation,
@@ -60,9 +62,6 @@ after a gateway was killed."""
 SWEEP_S = 0.1
 """Seconds that a fetch waits if no client waits. Such a fetch only collects tasks that the broker has already sent for
 a client that left, and returns them."""
-PASSED_OVER_S = 0.25
-"""Seconds until a task is delivered again if clients wait, but none of them takes its run. The broker has one queue
-for all runs, and delivers the following tasks meanwhile."""
 SECOND_HOLDER_CHECK_S = 0.05
 """Minimum seconds between two searches for clients that can back up tasks. Each looks at every waiting client."""
 Seal = Callable[[str, str, str], str]
@@ -108,6 +107,7 @@ class TaskPool:
         self._extend_at = self._ticked_at = now
         self._offer_at = inf
         self._deliveries: dict[TaskKey, TaskDelivery] = {}
+        self._kept = KeptTasks()
         self._offered: set[TaskKey] = set()
         """Tasks that have a client and went back to the broker for another one."""
         self._shareable: dict[str, Lease] = {}
@@ -128,6 +128,7 @@ class TaskPool:
             ProtocolError: ``too_many`` if the client would have and wait for more than 64 tasks together.
         """
         self.scheduler.request(client, now, tasks)
+        self._assign_kept(now)
         self._continue()
 
     def able(self, key: TaskKey, now: float) -> set[str]:
@@ -288,7 +289,7 @@ class TaskPool:
         self.fetch()
 
     def _continue(self) -> None:
-        if self._shareable:
+        if self._shareable or self._kept:
             self._offer_at = min(self._offer_at, self._ticked_at + SECOND_HOLDER_CHECK_S)
         self.fetch()
 
@@ -325,26 +326,37 @@ class TaskPool:
         count = self.scheduler.fetch_count()
         if count or self._sweep:
             self._fetching, self._sweep = True, False
-            self._effects.add(FetchTasks(max(1, count), FETCH_S if count else SWEEP_S))
+            # The more tasks of other runs came first, the more may follow.
+            ahead = min(len(self._kept), MAX_FETCH) if count else 0
+            self._effects.add(FetchTasks(max(1, count, ahead), FETCH_S if count else SWEEP_S))
 
     def fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
         """Lease the fetched tasks to waiting clients.
 
-        Finished tasks are acknowledged. Tasks without a waiting client go back to the broker.
+        Finished tasks are acknowledged. Tasks without a client go back to the broker, or are kept if they are in the
+        way of tasks that clients wait for.
         """
         self._fetching = False
         runs = {delivery.stored.event.data.run for delivery in deliveries}
         queues = {run: self.scheduler.ranked_queue(run) for run in runs}
+        for delivery in deliveries:
+            self._kept.remove(key_of(_task_in(delivery)))
         if left := [delivery for delivery in deliveries if not self._assign(delivery, queues, now)]:
-            delay_s = PASSED_OVER_S if self.scheduler.fetch_count() else 0.0
+            keeps = self._kept or self.scheduler.fetch_count()
             for delivery in left:
-                self._effects.add(ReturnTask(delivery, delay_s))
+                if keeps:
+                    self._kept.add(key_of(_task_in(delivery)), delivery, now)
+                else:
+                    self._effects.add(ReturnTask(delivery, 0.0))
         self._continue()
+
+    def _assign_kept(self, now: float) -> None:
+        queues = {run: self.scheduler.ranked_queue(run) for run in self._kept.runs}
+        self._kept.hand_out(lambda delivery: self._assign(delivery, queues, now))
 
     def _assign(self, delivery: TaskDelivery, queues: Mapping[str, RankedQueue], now: float) -> bool:
         """Return False if the task needs a client and has none."""
-        task = delivery.stored.event.data
-        assert isinstance(task, TaskAssigned)
+        task = _task_in(delivery)
         key = key_of(task)
         self._offered.discard(key)
         holders = self.leases.holders(key)
@@ -354,8 +366,8 @@ class TaskPool:
             self._effects.add(AckTask(delivery))
             return True
         if not holders:
-            # While there are tasks without a client, waiting clients must not back up tasks that merely take long.
-            self.scheduler.open_task(now)
+            # While a run has tasks without a client, its clients must not back up tasks that merely take long.
+            self.scheduler.open_task(queues[task.run], now)
         if (choice := self.scheduler.choose(key, queues[task.run])) is not None:
             if (older := choice.instead_of) is not None:
                 self.returned += 1
@@ -392,7 +404,7 @@ class TaskPool:
     @property
     def next_tick_at(self) -> float:
         """Time at which ``tick`` must be called at the latest."""
-        return min(self._extend_at, self._offer_at, self._deadlines.next_at)
+        return min(self._extend_at, self._offer_at, self._deadlines.next_at, self._kept.return_at)
 
     def tick(self, now: float) -> None:
         """Handle the deadlines that have passed, and report the clients' tasks to the broker as in progress."""
@@ -406,10 +418,13 @@ class TaskPool:
         for lease in self._deadlines.expired(now):
             log.info("client %s did not reconnect in time", lease.record.client, extra=lease.about)
             self.give_back(lease)
+        self._assign_kept(now)
+        for delivery in self._kept.due(now):
+            self._effects.add(ReturnTask(delivery, 0.0))
         if now >= self._extend_at:
             self._extend_at = now + ACK_WAIT_S / 3
-            in_progress = tuple(delivery for key, delivery in self._deliveries.items() if key not in self._offered)
-            if in_progress:
+            leased = (delivery for key, delivery in self._deliveries.items() if key not in self._offered)
+            if in_progress := (*leased, *self._kept):
                 self._effects.add(ExtendAckWait(in_progress))
         idle_at = self.scheduler.update_idle(now)
         self._deadlines.reschedule()
@@ -417,3 +432,9 @@ class TaskPool:
         self._ticked_at = now
         self._offer()
         self.fetch()
+
+
+def _task_in(delivery: TaskDelivery) -> TaskAssigned:
+    task = delivery.stored.event.data
+    assert isinstance(task, TaskAssigned)
+    return task

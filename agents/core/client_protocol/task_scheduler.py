@@ -3,7 +3,7 @@
 Any client with free capacity may get an *open* task, which has no lease, or an *overdue* one, whose clients all
 exceeded its timeout or have been disconnected for some seconds. If a task merely takes a while, an *idle* client may
 back it up (Dean and Ghemawat, MapReduce, OSDI 2004). A client is idle after it has waited ``IDLE_S`` seconds while no
-open task existed.
+open task existed that it takes.
 
 A client's capacity and rank depend on its faults and on the speed of its device. A client is *proven* if it has had an
 accepted update since it last exceeded a timeout.
@@ -159,16 +159,21 @@ class ScheduledTask:
 
 
 class RankedQueue:
-    """Waiting clients, best first, for all open tasks of one fetch.
+    """Waiting clients, best first, for a run's open tasks in one fetch.
 
     Ranking every client again for each task would take too long. Instead, ``next`` ranks the first client again and
     moves it back if its rank is worse by then.
 
     Args:
         waiting: each client's name, its rank and its places in the queue of all waiting clients, lowest first.
+
+    Attributes:
+        has_open_task: ``TaskScheduler.open_task`` was called for this fetch.
     """
 
-    def __init__(self, waiting: Iterable[tuple[str, Rank, Iterable[int]]]) -> None:
+    def __init__(self, run: str, waiting: Iterable[tuple[str, Rank, Iterable[int]]]) -> None:
+        self.run = run
+        self.has_open_task = False
         self._places: dict[str, deque[int]] = {}
         self._heap: list[tuple[Rank, int, str]] = []
         for client, rank, places in waiting:
@@ -231,10 +236,8 @@ class TaskScheduler:
         self._places: dict[str, deque[int]] = {}
         self._numbers = itertools.count()
         self._since: dict[str, float] = {}
-        """When each waiting client began to wait."""
+        """When each waiting client began to wait, or when the gateway last got an open task that it takes."""
         self._idle: set[str] = set()
-        self._opened_at = -inf
-        """When the gateway last got an open task."""
 
     def __len__(self) -> int:
         """Return how many tasks the clients wait for."""
@@ -295,17 +298,23 @@ class TaskScheduler:
         next_at = inf
         for client, since in self._since.items():
             if client not in self._idle:
-                idle_at = max(since, self._opened_at) + IDLE_S
+                idle_at = since + IDLE_S
                 if idle_at <= now:
                     self._idle.add(client)
                 else:
                     next_at = min(next_at, idle_at)
         return next_at
 
-    def open_task(self, now: float) -> None:
-        """Restart the waiting time until clients are idle, because an open task existed and more may follow."""
-        self._idle.clear()
-        self._opened_at = now
+    def open_task(self, queue: RankedQueue, now: float) -> None:
+        """Restart the time until the clients that take a run are idle, because more open tasks may follow this one."""
+        if not queue.has_open_task:
+            queue.has_open_task = True
+            self._idle = {client for client in self._idle if not self._takes(client, queue.run)}
+            self._since |= {client: now for client in self._since if self._takes(client, queue.run)}
+
+    def is_awaited(self, run: str) -> bool:
+        """Return whether a waiting client takes the run's tasks."""
+        return any(self._takes(client, run) for client in self._places)
 
     # The rules
 
@@ -355,7 +364,8 @@ class TaskScheduler:
     def ranked_queue(self, run: str) -> RankedQueue:
         """Rank the waiting clients for a run's open tasks in one fetch."""
         ranks = {client: self._rank(client) for client in self._places if self._takes(client, run)}
-        return RankedQueue((client, rank, self._places[client]) for client, rank in ranks.items() if rank is not None)
+        waiting = ((client, rank, self._places[client]) for client, rank in ranks.items() if rank is not None)
+        return RankedQueue(run, waiting)
 
     def _rank(self, client: str) -> Rank | None:
         connection = self._clients.get(client)

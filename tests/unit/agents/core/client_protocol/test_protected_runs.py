@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.client_protocol import effects
+from fedbus.agents.core.client_protocol.kept_tasks import RETURN_EVERY_S
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ProgressMessage,
@@ -13,7 +14,6 @@ from fedbus.agents.core.client_protocol.messages import (
     WholeUpdate,
     encode_whole,
 )
-from fedbus.agents.core.client_protocol.pool import PASSED_OVER_S
 from fedbus.agents.core.client_protocol.upload_rules import UpdateRefusedError, validate_upload
 from fedbus.agents.core.privacy.client_rules import blank
 from fedbus.agents.core.schemas.protection import ProtectionSpec
@@ -49,7 +49,8 @@ def test_no_task_is_fetched_for_a_client_that_cannot_mask_until_a_plain_round_is
     assert driver.only(effects.FetchTasks).count == 1
 
     driver.deliver(0)
-    assert driver.only(effects.ReturnTask).delay_s == PASSED_OVER_S
+    driver.core.tick(NOW + RETURN_EVERY_S)
+    assert driver.only(effects.ReturnTask).delivery.stored == driver.tasks[0]
     driver.send(driver.connect("new", protection=True), Ready())
     plain = driver.publish(assigned("u0").model_copy(update=OTHER))
     driver.core.fetched([Delivery(driver.tasks[0], 2), Delivery(plain)], NOW)
@@ -59,7 +60,7 @@ def test_no_task_is_fetched_for_a_client_that_cannot_mask_until_a_plain_round_is
 def test_a_client_that_cannot_mask_gets_no_task_of_a_run_that_the_gateway_has_not_read(driver: Driver) -> None:
     driver.send(driver.connect("old"), Ready())
     driver.core.fetched([Delivery(driver.publish(assigned("u0").model_copy(update=OTHER), reads=False))], NOW)
-    assert driver.only(effects.ReturnTask).delay_s == PASSED_OVER_S
+    assert takers(driver) == []
 
 
 def test_a_refusal_of_a_run_counts_against_nobody_and_ends_the_clients_tasks_of_it(driver: Driver) -> None:

@@ -1,0 +1,77 @@
+"""Tasks that the gateway fetched on its way to others, and keeps for a short time.
+
+The broker has one queue for all runs. For a client that takes only some runs, the gateway has to fetch the tasks of
+other runs first. If it returned them at once, the broker would deliver them again before the wanted ones. If it
+returned them with a delay, their own clients would wait. So the gateway keeps them for its next clients, and returns
+them gradually for the clients of other gateways.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from itertools import islice
+from math import inf
+
+from fedbus.agents.core.client_protocol.effects import TaskDelivery
+from fedbus.agents.core.client_protocol.leases import TaskKey
+
+RETURN_EVERY_S = 0.25
+"""Seconds between two returns of kept tasks to the broker."""
+RETURNED_AT_ONCE = 64
+"""Maximum number of tasks of one run in each return. The gateway fetches many more in that time, so it gets ahead."""
+
+
+class KeptTasks:
+    """The kept tasks of each run, oldest first.
+
+    Attributes:
+        return_at: when ``due`` returns the next tasks; infinite while there are none.
+    """
+
+    def __init__(self) -> None:
+        self._of_runs: dict[str, OrderedDict[TaskKey, TaskDelivery]] = {}
+        self.return_at = inf
+
+    def __len__(self) -> int:
+        return sum(map(len, self._of_runs.values()))
+
+    def __iter__(self) -> Iterator[TaskDelivery]:
+        return (delivery for tasks in self._of_runs.values() for delivery in tasks.values())
+
+    @property
+    def runs(self) -> list[str]:
+        """The runs that have kept tasks."""
+        return list(self._of_runs)
+
+    def add(self, key: TaskKey, delivery: TaskDelivery, now: float) -> None:
+        """Keep a task, in place of an earlier delivery of it."""
+        self._of_runs.setdefault(key[0], OrderedDict())[key] = delivery
+        self.return_at = min(self.return_at, now + RETURN_EVERY_S)
+
+    def remove(self, key: TaskKey) -> None:
+        """Stop keeping a task, if it is kept."""
+        tasks = self._of_runs.get(key[0])
+        if tasks is not None and tasks.pop(key, None) is not None and not tasks:
+            del self._of_runs[key[0]]
+            if not self._of_runs:
+                self.return_at = inf
+
+    def hand_out(self, take: Callable[[TaskDelivery], bool]) -> None:
+        """Pass each run's tasks to ``take``, until it returns False for one. The tasks before that one are removed."""
+        for tasks in list(self._of_runs.values()):
+            while tasks:
+                key, delivery = next(iter(tasks.items()))
+                if not take(delivery):
+                    break
+                self.remove(key)
+
+    def due(self, now: float) -> list[TaskDelivery]:
+        """Remove and return the tasks that go back to the broker now."""
+        if now < self.return_at:
+            return []
+        self.return_at = now + RETURN_EVERY_S
+        oldest = [item for tasks in self._of_runs.values() for item in islice(tasks.items(), RETURNED_AT_ONCE)]
+        for key, _ in oldest:
+            self.remove(key)
+        return [delivery for _, delivery in oldest]
