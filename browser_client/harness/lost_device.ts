@@ -1,7 +1,7 @@
 /** Simulates the loss of the GPU during a task. */
 import type { ObjectStore } from '../src/objects/store';
 import type { Task } from '../src/schemas/generated/protocol';
-import { engines } from '../src/training/choice';
+import { engines } from '../src/training/all_engines';
 import { TaskRunner } from '../src/training/runner';
 import type { TrainerEvent } from '../src/training/trainer';
 

@@ -1,31 +1,34 @@
-/**
- * Copies the WebAssembly binaries of both versions of onnxruntime-web, with their loaders, into the folder of the page,
- * where the worker loads them.
- */
+/** Copies the files of both versions of onnxruntime-web that the worker loads by their URL into the folder of the page. */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import type { Plugin } from 'vite';
 
-/** The binaries that the engines in `src/training/engines/` load, by package. */
-const BINARIES = {
-  'onnxruntime-web': ['ort-wasm-simd-threaded', 'ort-wasm-simd-threaded.asyncify'],
-  'onnxruntime-web-training': ['ort-training-wasm-simd-threaded'],
-} as const;
+const withLoader = (binary: string): string[] => [`${binary}.mjs`, `${binary}.wasm`];
+/** The files that the engines in `src/training/engines/` load, by package. */
+const FILES = {
+  'onnxruntime-web': [
+    'ort.wasm.min.mjs',
+    'ort.webgpu.min.mjs',
+    ...withLoader('ort-wasm-simd-threaded'),
+    ...withLoader('ort-wasm-simd-threaded.asyncify'),
+  ],
+  'onnxruntime-web-training': withLoader('ort-training-wasm-simd-threaded'),
+};
 
 /** Return the folder with the builds of a package. */
-export function ortFolder(name: keyof typeof BINARIES): string {
+export function ortFolder(name: keyof typeof FILES): string {
   return dirname(createRequire(import.meta.url).resolve(name));
 }
 
-/** Emit the files under their own names without a hash, because onnxruntime-web forms their URLs itself. */
+/** Emit the files under their own names without a hash, because pages of other sites load them too. */
 export function copyOrtPlugin(): Plugin {
   return {
     name: 'fedbus:copy-ort',
     generateBundle() {
-      for (const [name, binaries] of Object.entries(BINARIES)) {
-        for (const fileName of binaries.flatMap((binary) => [`${binary}.mjs`, `${binary}.wasm`])) {
-          const source = readFileSync(join(ortFolder(name as keyof typeof BINARIES), fileName));
+      for (const [name, files] of Object.entries(FILES)) {
+        for (const fileName of files) {
+          const source = readFileSync(join(ortFolder(name as keyof typeof FILES), fileName));
           this.emitFile({ type: 'asset', fileName, source });
         }
       }

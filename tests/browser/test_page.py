@@ -135,7 +135,7 @@ async def test_a_tab_goes_on_after_the_gateway_was_away(system: System, context:
 @pytest.mark.large
 async def test_a_tab_trains_although_each_of_its_files_was_lost_once(system: System, context: BrowserContext) -> None:
     """Drop the first request for each file that the page loads later. Browsers do not retry these themselves."""
-    files = ["worker", "ticker", "ort.wasm", "ort-wasm-simd-threaded.mjs", ".wasm"]
+    files = ["worker", "ort.wasm", "ort-wasm-simd-threaded.mjs", ".wasm"]
     lost: list[str] = []
 
     async def lose(route: Route) -> None:

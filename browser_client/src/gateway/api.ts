@@ -8,6 +8,7 @@ import {
   integer,
   list,
   literal,
+  optional,
   parseJson,
   record,
   text,
@@ -20,8 +21,11 @@ const QUERY_TIMEOUT_MS = 5_000;
 /** Milliseconds until a command fails. Starting a run takes long if the gateway has to store the run's data first. */
 const COMMAND_TIMEOUT_MS = 120_000;
 
-/** The role of the token. `steers` is true if administrators may start and end runs through this gateway. */
-const me = record({ role: literal(...ROLES), steers: flag });
+/**
+ * The role of the token, and the only run that it opens, if any. `steers` is true if administrators may start and end
+ * runs through this gateway.
+ */
+const me = record({ role: literal(...ROLES), run: optional(text()), steers: flag });
 export type Me = Checked<typeof me>;
 
 const OPEN: readonly RunLine['status'][] = ['waiting', 'labelling', 'running'];
@@ -57,6 +61,7 @@ export class GatewayApi {
   constructor(
     readonly base: string,
     readonly token: string,
+    private readonly queryMs = QUERY_TIMEOUT_MS,
   ) {
     this.fetchFrom = authorizedFetch(token);
   }
@@ -82,7 +87,7 @@ export class GatewayApi {
     return this.#request(path, check, { method: 'POST', body, headers }, COMMAND_TIMEOUT_MS);
   }
 
-  async #request<T>(path: string, check: Check<T>, init: RequestInit = {}, timeoutMs = QUERY_TIMEOUT_MS): Promise<T> {
+  async #request<T>(path: string, check: Check<T>, init: RequestInit = {}, timeoutMs = this.queryMs): Promise<T> {
     let response: Response;
     let body: string;
     try {

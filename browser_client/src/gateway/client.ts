@@ -155,6 +155,13 @@ export class Client {
     this.#connection.send({ type: 'leave' });
   }
 
+  /** Leave the gateway, and do not reconnect. */
+  end(): void {
+    this.view.running = false;
+    this.leave();
+    this.#connection.stop();
+  }
+
   /** Check for timeouts. Call this a few times a second. */
   tick(): void {
     this.#connection.tick();

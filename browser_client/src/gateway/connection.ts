@@ -31,6 +31,8 @@ export interface ConnectionOptions {
   readonly speed: () => number | null;
   /** Leases of the client's unfinished tasks, which each `hello` asks the gateway to resume. */
   readonly resume: () => readonly string[];
+  /** The fields of `hello` that the gateway knows, if it may be older than this client. It rejects others. */
+  readonly helloFields?: readonly string[];
   readonly onWelcome: (welcome: Welcome) => void;
   readonly onMessage: (message: Exclude<ServerMessage, Welcome>) => void;
   readonly onState: (state: ConnectionState) => void;
@@ -122,7 +124,7 @@ export class Connection implements UploadChannel {
       const [engine, resume, speed] = [this.options.engine(), this.options.resume(), this.options.speed()];
       const about = { token, client, engine, resume, speed, methods: true, protection: true } as const;
       const hello: ClientMessage = { type: 'hello', protocol: PROTOCOL_VERSION, ...about };
-      this.#transmit(JSON.stringify(hello));
+      this.#transmit(JSON.stringify(hello, this.options.helloFields?.slice()));
     };
     socket.onmessage = (event: MessageEvent) => this.#receive(event.data);
     socket.onclose = ({ code }: CloseEvent) => {

@@ -56,11 +56,11 @@ export function planEviction<T extends CachedObject>(
 }
 
 /** Return the cache's limit in bytes, given the browser's estimate and the bytes that the cache holds already. */
-export function byteLimit({ quota, usage = 0 }: StorageEstimate, cachedBytes: number): number {
-  if (quota === undefined) return MAX_BYTES;
+export function byteLimit({ quota, usage = 0 }: StorageEstimate, cachedBytes: number, maxBytes = MAX_BYTES): number {
+  if (quota === undefined) return maxBytes;
   // Browsers update their estimate late, so `usage` may lack some of what the cache holds.
   const usedByOthers = Math.max(0, usage - cachedBytes);
-  return Math.min(MAX_BYTES, MAX_SHARE * Math.max(0, quota - usedByOthers));
+  return Math.min(maxBytes, MAX_SHARE * Math.max(0, quota - usedByOthers));
 }
 
 const sizeOf = (objects: readonly Ref[]): number => objects.reduce((sum, { size }) => sum + size, 0);
@@ -75,6 +75,7 @@ export class ObjectCache {
     private readonly store: CacheStore,
     private readonly locks: Locks,
     private readonly estimate: () => Promise<StorageEstimate>,
+    private readonly maxBytes = MAX_BYTES,
   ) {}
 
   /** Return the stored bytes, which the caller has to verify, or null. */
@@ -117,7 +118,8 @@ export class ObjectCache {
     const cached = (await this.store.keys()).map(describe);
     if (cached.some((entry) => entry.url === url)) return true;
     const needed = await this.#needed();
-    const { evicted, fits } = planEviction(cached, object, needed, byteLimit(await this.estimate(), sizeOf(cached)));
+    const limit = byteLimit(await this.estimate(), sizeOf(cached), this.maxBytes);
+    const { evicted, fits } = planEviction(cached, object, needed, limit);
     for (const entry of evicted) await this.store.delete(entry.url);
     if (!fits) return false;
     const headers = { 'content-length': String(bytes.length), 'content-type': 'application/octet-stream' };
@@ -157,14 +159,14 @@ export async function deleteUnboundedCache(): Promise<void> {
 }
 
 /**
- * Open the cache of objects from `folder`. Return null if the browser blocks storage, or if the page has neither HTTPS
- * nor the host localhost.
+ * Open the cache of objects from `folder`. Return null if `maxBytes` is 0, if the browser blocks storage, or if the
+ * page has neither HTTPS nor the host localhost.
  */
-export async function openObjectCache(folder: string): Promise<ObjectCache | null> {
-  if (!('caches' in globalThis && 'locks' in navigator)) return null;
+export async function openObjectCache(folder: string, maxBytes = MAX_BYTES): Promise<ObjectCache | null> {
+  if (maxBytes === 0 || !('caches' in globalThis && 'locks' in navigator)) return null;
   try {
     const store = await caches.open(CACHE_NAME);
-    return new ObjectCache(folder, store, navigator.locks, () => navigator.storage.estimate());
+    return new ObjectCache(folder, store, navigator.locks, () => navigator.storage.estimate(), maxBytes);
   } catch {
     return null;
   }

@@ -27,9 +27,9 @@ export class ObjectStore {
   /** False without a cache, or if it did not store the latest object. Requests then use the browser's HTTP cache. */
   #isCaching: boolean;
 
-  /** `folder` is the URL before the digest, ending in a slash. */
+  /** `source` is the URL before the digest, ending in a slash, or a function that returns the URL of an object. */
   constructor(
-    private readonly folder: string,
+    private readonly source: string | ((ref: Ref) => string),
     private readonly cache: ObjectCache | null,
     private readonly onDownload: OnDownload = () => undefined,
     private readonly fetchFrom: typeof fetch = (...args) => fetch(...args),
@@ -65,7 +65,8 @@ export class ObjectStore {
       if ((await sha256Hex(cached)) === sha256) return cached;
       await this.cache?.delete(object);
     }
-    const bytes = await this.#download(this.folder + sha256, object);
+    const { source } = this;
+    const bytes = await this.#download(typeof source === 'string' ? source + sha256 : source(object), object);
     if ((await sha256Hex(bytes)) !== sha256) {
       throw new ObjectError('object_corrupt', `the bytes of object ${sha256} do not match its digest`);
     }

@@ -1,10 +1,10 @@
 /** Verifies the signed statements of helpers, as agents/core/privacy/client_rules.py does. */
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { fromBase64Url } from '../schemas/bytes';
-import { CheckError, parseJson } from '../schemas/checks';
 import { MAX_CLIP_NORM, MIN_CLIP_NORM } from '../schemas/generated/constants';
-import { type SignedStatement, Statement, type Task, type TaskSpec } from '../schemas/generated/protocol';
-import { type Helper, RefusalError, type Terms } from './policy';
+import type { SignedStatement, Statement, Task, TaskSpec } from '../schemas/generated/protocol';
+import { readStatement, termsOf } from './offer';
+import { RefusalError, type Terms } from './policy';
 
 const SIGNED_PREFIX = 'fedbus helper 1\n';
 
@@ -14,31 +14,11 @@ export function verified({ key, statement, signature }: SignedStatement): Statem
   if (!ed25519.verify(fromBase64Url(signature), message, fromBase64Url(key), { zip215: false })) {
     throw new RefusalError("the signature of a helper's statement is wrong");
   }
-  try {
-    return parseJson(message.subarray(SIGNED_PREFIX.length), Statement, 'statement');
-  } catch (error) {
-    if (!(error instanceof CheckError)) throw error;
-    throw new RefusalError(`a helper's statement is malformed: ${error.message}`);
-  }
+  return readStatement({ statement });
 }
 
 /** Return the terms that all helpers have signed for a run. Throws RefusalError if they have not. */
-export function verifiedTerms(run: string, signed: readonly SignedStatement[]): Terms {
-  const helpers: Helper[] = [];
-  let agreed: Omit<Terms, 'helpers'> | null = null;
-  for (const each of signed) {
-    const { helper: name, seal_key: sealKey, ...promised } = verified(each);
-    if (promised.run !== run) throw new RefusalError(`the statement of the helper ${name} is for another run`);
-    if (helpers.some((helper) => helper.name === name)) throw new RefusalError(`the helper ${name} is named twice`);
-    agreed ??= promised;
-    if (JSON.stringify(promised) !== JSON.stringify(agreed)) {
-      throw new RefusalError(`the helpers ${helpers[0]!.name} and ${name} promise different things`);
-    }
-    helpers.push({ name, key: each.key, sealKey });
-  }
-  if (agreed === null) throw new RefusalError('the run has no helper');
-  return { ...agreed, helpers };
-}
+export const verifiedTerms = (run: string, signed: readonly SignedStatement[]): Terms => termsOf(run, signed, verified);
 
 /** Return the terms of a task whose spec has `protection`. Throws RefusalError if the task does not fit them. */
 export function termsOfTask(task: Pick<Task, 'run' | 'round'>, spec: TaskSpec): Terms {

@@ -3,14 +3,8 @@
  * only together with the threat model in docs/privacy.md.
  */
 import { LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
+import type { Offer } from './offer';
 import { outsideHelpers, type Policy, type Terms, whyRefused } from './policy';
-
-/** What a gateway offers. `terms` is null for a plain run. */
-export type Offer =
-  | { readonly state: 'no run' }
-  | { readonly state: 'awaiting'; readonly helpers: readonly string[] }
-  | { readonly state: 'invalid'; readonly reason: string }
-  | { readonly state: 'open'; readonly terms: Terms | null };
 
 /** Each part may be empty. */
 export interface Wording {
@@ -97,7 +91,7 @@ function protectedRun(terms: Terms, { pins }: Policy, own: string | null): Wordi
       ABOUT_THE_CLIENT,
     ],
     unprotected: [
-      "The page's code. The operator serves it, and could change it.",
+      "The page's code. Whoever serves it could change it.",
       'Made-up users. If the operator knows the other updates of a sum, it gets yours, plus any noise.',
       "This client's name, its network address, and when it takes part.",
       'What the model learns. Everybody who gets the model can study it.',

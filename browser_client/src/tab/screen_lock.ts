@@ -20,6 +20,7 @@ export class ScreenLock {
   /** Why the page cannot keep the screen on, as a sentence for the person. Empty if it can. */
   problem: string;
   #isWanted = false;
+  readonly #ended = new AbortController();
   #lock: WakeLockSentinel | null = null;
 
   constructor(
@@ -31,7 +32,13 @@ export class ScreenLock {
     else if (isSecure) this.problem = 'This browser does not let a page keep the screen on.';
     else this.problem = 'This browser lets a page keep the screen on over HTTPS only.';
     // The browser releases the lock when the page is hidden, and does not restore it.
-    page.addEventListener('visibilitychange', () => void this.#update());
+    page.addEventListener('visibilitychange', () => void this.#update(), { signal: this.#ended.signal });
+  }
+
+  /** Release the lock, and stop watching the page. */
+  end(): void {
+    this.#ended.abort();
+    this.keepOn(false);
   }
 
   /** Acquire or release the lock. Repeated calls with the same value do nothing. */

@@ -57,14 +57,13 @@ export function readSettings(from: BrowserEnvironment): Settings {
   const query = page.searchParams;
   const { token, address } = splitToken(page.hash);
   if (token !== null) for (const storage of [from.session, from.shared]) storage.setItem('fedbus.token', token);
-  const processors = Math.max(1, from.processors);
   return {
     gateway: gatewayBase(query.get('gateway'), page),
     token: token ?? from.session.getItem('fedbus.token') ?? from.shared.getItem('fedbus.token') ?? '',
     client: clientName(query.get('client'), from),
     autostart: query.get('autostart') === '1',
     headless: query.get('headless') === '1' || query.get('unseen') === '1',
-    threads: from.isolated ? threadCounts(query.get('threads'), processors) : [1],
+    threads: threadCounts(query.get('threads'), from),
     engine: query.get('engine') ?? '',
     isolated: from.isolated,
     address,
@@ -91,7 +90,11 @@ export function socketUrl(gateway: string): string {
  * Return the thread counts to choose from, or only the requested one. Without a request, more than two threads are used
  * only if half of the processors stay free.
  */
-function threadCounts(requested: string | null, processors: number): readonly number[] {
+export function threadCounts(
+  requested: string | number | null,
+  device: Pick<BrowserEnvironment, 'isolated' | 'processors'>,
+): readonly number[] {
+  const processors = device.isolated ? Math.max(1, device.processors) : 1;
   if (requested === null)
     return THREADS.filter((threads) => threads <= Math.min(processors, Math.max(2, processors / 2)));
   const threads = Math.floor(Number(requested));
@@ -99,18 +102,21 @@ function threadCounts(requested: string | null, processors: number): readonly nu
 }
 
 /** Return the gateway's HTTP URL. The requested address may also be that of its WebSocket. */
-function gatewayBase(requested: string | null, page: URL): string {
+export function gatewayBase(requested: string | null, page: URL): string {
   if (requested === null) return new URL('.', page.origin + page.pathname).href;
   const url = new URL(requested, page);
   return url.origin.replace(/^ws/, 'http') + url.pathname.replace(/\/ws\/?$/, '').replace(/\/*$/, '/');
 }
 
+export function randomName(prefix: string, random: () => number): string {
+  const digits = Math.floor(random() * 36 ** 6).toString(36);
+  return `${prefix}-${digits.padStart(6, '0')}`;
+}
+
 function clientName(requested: string | null, from: BrowserEnvironment): string {
   const known = requested ?? from.session.getItem('fedbus.client');
   if (known !== null && NAME.test(known)) return known;
-  const generated = `tab-${Math.floor(from.random() * 36 ** 6)
-    .toString(36)
-    .padStart(6, '0')}`;
+  const generated = randomName('tab', from.random);
   from.session.setItem('fedbus.client', generated);
   return generated;
 }

@@ -24,11 +24,11 @@ export const encodeBytes: Encoder = (text, length) => [...new TextEncoder().enco
  * Return the encoder that a `tokenizer.json` describes. A text that is too long keeps the special tokens with which
  * models such as BERT expect it to begin and end.
  */
-export async function encoderOf(json: string): Promise<Encoder> {
+export async function encoderOf(json: string, addsSpecialTokens = true): Promise<Encoder> {
   const { Tokenizer } = await import('@huggingface/tokenizers');
   const tokenizer = new Tokenizer(JSON.parse(json) as object, {});
   return (text, length) => {
-    const all = tokenizer.encode(text).ids;
+    const all = tokenizer.encode(text, { add_special_tokens: addsSpecialTokens }).ids;
     if (all.length <= length) return all;
     const content = tokenizer.encode(text, { add_special_tokens: false }).ids;
     const special = all.length - content.length;

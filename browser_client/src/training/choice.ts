@@ -27,12 +27,8 @@ export type Engines = ReadonlyMap<string, EngineMaker>;
 /** Reasons why engines cannot be used, each with the names of these engines. */
 type Obstacles = ReadonlyMap<string, readonly string[]>;
 
-/**
- * Return all engines by name, the preferred ones first. Each module in `engines/` defines one engine, for example
- * `ort_training.ts` the engine `ort-training`.
- */
-export function engines(): Engines {
-  const modules = import.meta.glob<EngineMaker>('./engines/*.ts', { eager: true, import: 'ENGINE' });
+/** Return the engines of these modules by name, the preferred ones first. `ort_wasm.ts` has the engine `ort-wasm`. */
+export function byPreference(modules: Readonly<Record<string, EngineMaker>>): Engines {
   const makers = Object.entries(modules).map(([path, maker]) => [moduleName(path), maker] as const);
   return new Map(makers.sort(([a, first], [b, second]) => second.preference - first.preference || (a < b ? -1 : 1)));
 }

@@ -37,6 +37,8 @@ export interface Engine {
 export interface EngineOptions {
   /** URL of the folder with the WebAssembly binaries. It ends in a slash. */
   readonly wasmFolder: string;
+  /** URLs of the files of that folder that a site's bundler has renamed, by their original name. */
+  readonly renamed?: Readonly<Record<string, string>>;
   /** More than one thread requires a cross-origin isolated page. */
   readonly threads: number;
 }

@@ -1,5 +1,7 @@
 /** Convert image files into the images that a model takes, as data/images/decoding.py does. */
-import type { Resizing } from '../schemas/generated/manifest';
+import { CheckError } from '../schemas/checks';
+import type { ImageSpec, Manifest, Resizing } from '../schemas/generated/manifest';
+import { resizingOf, sidesOf } from './manifest';
 import type { Images } from './safetensors';
 
 /** The images that a model takes, and how they are made from larger ones. */
@@ -10,36 +12,29 @@ export interface Target {
   readonly resizing: Resizing;
 }
 
+export function targetOf(manifest: Manifest, { image_size, channels }: ImageSpec): Target {
+  const [height, width] = sidesOf(image_size);
+  return { height, width, channels, resizing: resizingOf(manifest) };
+}
+
 /**
- * Convert image files as `fedbus data prepare` does (data/images/decoding.py). A model is less accurate on images that were
- * resized in another way. With `onBlack`, images with a light edge are inverted.
+ * Convert images as `fedbus data prepare` does (data/images/decoding.py). A model is less accurate on images that were
+ * resized in another way. With `onBlack`, images with a light edge are inverted. Throws CheckError for an unreadable one.
  */
-export async function toImages(files: readonly Blob[], target: Target, onBlack: boolean): Promise<Images> {
+export async function toImages(files: readonly ImageBitmapSource[], target: Target, onBlack: boolean): Promise<Images> {
   const { height, width, channels } = target;
   const size = height * width * channels;
   const data = new Uint8Array(files.length * size);
-  const canvas = new OffscreenCanvas(width, height);
-  const context = canvas.getContext('2d', { willReadFrequently: true })!;
+  const context = new OffscreenCanvas(width, height).getContext('2d', { willReadFrequently: true })!;
   context.imageSmoothingQuality = 'high';
   for (const [index, file] of files.entries()) {
-    const bitmap = await createImageBitmap(file);
-    const [high, wide] = resizedSides(bitmap, target);
-    const area = [Math.ceil((width - wide) / 2), Math.ceil((height - high) / 2), wide, high] as const;
-    // Cropping adds black if the resized image is smaller than the model's.
-    context.fillStyle = '#000';
-    context.fillRect(0, 0, width, height);
-    // Transparent areas become white.
-    context.fillStyle = '#fff';
-    context.fillRect(...area);
-    context.drawImage(bitmap, ...area);
-    bitmap.close();
-    const { data: pixels } = context.getImageData(0, 0, width, height);
+    const { data: pixels } = needsNoDrawing(file, target) ? file : draw(await decode(file, index), target, context);
     for (let pixel = 0; pixel < height * width; pixel++) {
       const [red, green, blue] = [pixels[4 * pixel]!, pixels[4 * pixel + 1]!, pixels[4 * pixel + 2]!];
       const at = index * size + pixel * channels;
       // The weights of Pillow's conversion to greyscale (ITU-R 601-2).
       if (channels === 1) data[at] = Math.round((299 * red + 587 * green + 114 * blue) / 1000);
-      else data.set([red, green, blue], at);
+      else [data[at], data[at + 1], data[at + 2]] = [red, green, blue];
     }
   }
   for (let at = 0; onBlack && at < data.length; at += size) {
@@ -47,6 +42,36 @@ export async function toImages(files: readonly Blob[], target: Target, onBlack: 
     if (meanOfEdge(image, target) > 127) image.forEach((value, index) => (image[index] = 255 - value));
   }
   return { count: files.length, height, width, channels, data };
+}
+
+/** Return whether an image already has the model's size and no transparency. Drawing takes most of the time. */
+function needsNoDrawing(image: ImageBitmapSource, target: Target): image is ImageData {
+  if (!(image instanceof ImageData) || image.height !== target.height || image.width !== target.width) return false;
+  const [high, wide] = resizedSides(image, target);
+  return high === image.height && wide === image.width && image.data.every((value, at) => at % 4 < 3 || value === 255);
+}
+
+function decode(image: ImageBitmapSource, index: number): Promise<ImageBitmap> {
+  return createImageBitmap(image).catch(() => {
+    const name = image instanceof File ? ` (${image.name})` : '';
+    throw new CheckError(`this browser cannot read example ${index}${name} as an image`);
+  });
+}
+
+/** Resize and crop a bitmap, and close it. */
+function draw(bitmap: ImageBitmap, target: Target, context: OffscreenCanvasRenderingContext2D): ImageData {
+  const { height, width } = target;
+  const [high, wide] = resizedSides(bitmap, target);
+  const area = [Math.ceil((width - wide) / 2), Math.ceil((height - high) / 2), wide, high] as const;
+  // Cropping adds black if the resized image is smaller than the model's.
+  context.fillStyle = '#000';
+  context.fillRect(0, 0, width, height);
+  // Transparent areas become white.
+  context.fillStyle = '#fff';
+  context.fillRect(...area);
+  context.drawImage(bitmap, ...area);
+  bitmap.close();
+  return context.getImageData(0, 0, width, height);
 }
 
 /** Return the height and width to which an image is resized before its centre is cropped to the size of `target`. */

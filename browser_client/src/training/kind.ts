@@ -44,6 +44,8 @@ export interface Shard {
   readonly exhibit: Exhibit;
   /** Return the model's inputs for the examples from `start` to before `end`, by default for all. */
   inputs(start?: number, end?: number): Float32Array<ArrayBuffer>;
+  /** Return the targets of the example at an index, if they are more than its label. */
+  targets?(index: number, label: number): readonly number[];
   /** Return the steps of one epoch on the examples at the chosen indices, which must all have labels. */
   batches(chosen: readonly number[], task: Task, spec: TaskSpec): Iterable<Batch>;
 }

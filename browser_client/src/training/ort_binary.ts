@@ -10,17 +10,25 @@ interface OrtEnv {
   readonly wasm: { wasmPaths?: unknown; numThreads?: number; wasmBinary?: ArrayBufferLike | Uint8Array };
 }
 
+const urlOf = (file: string, { wasmFolder, renamed }: EngineOptions): string => renamed?.[file] ?? wasmFolder + file;
+
+/** Import one of the engines' own modules, and retry after failures. */
+export function importFile<Module>(file: string, options: EngineOptions): Promise<Module> {
+  return withRetries(() => import(/* @vite-ignore */ urlOf(file, options)) as Promise<Module>);
+}
+
 /**
- * Load `binary` from the page's folder and retry after failures. onnxruntime-web itself would try only once, and after
- * a failure every further session would fail too.
+ * Load `binary` and retry after failures. onnxruntime-web itself would try only once, and after a failure every further
+ * session would fail too.
  */
-export async function loadBinary(env: OrtEnv, binary: string, { wasmFolder, threads }: EngineOptions): Promise<void> {
-  env.wasm.wasmPaths = wasmFolder;
-  env.wasm.numThreads = threads;
-  await withRetries(() => import(/* @vite-ignore */ `${wasmFolder}${binary}.mjs`));
+export async function loadBinary(env: OrtEnv, binary: string, options: EngineOptions): Promise<void> {
+  const wasm = urlOf(`${binary}.wasm`, options);
+  env.wasm.wasmPaths = { mjs: urlOf(`${binary}.mjs`, options), wasm };
+  env.wasm.numThreads = options.threads;
+  await importFile(`${binary}.mjs`, options);
   env.wasm.wasmBinary ??= await withRetries(async () => {
-    const response = await fetch(`${wasmFolder}${binary}.wasm`);
-    if (!response.ok) throw new EngineError(`the gateway did not provide ${binary}.wasm (${response.status})`);
+    const response = await fetch(wasm);
+    if (!response.ok) throw new EngineError(`the server did not provide ${binary}.wasm (${response.status})`);
     return response.arrayBuffer();
   });
 }
@@ -30,19 +38,19 @@ export async function loadBinary(env: OrtEnv, binary: string, { wasmFolder, thre
  * names its large WebAssembly file, which is loaded only to measure or to open a model.
  */
 export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
-  runtime: () => Promise<Ort>,
+  runtime: (options: EngineOptions) => Promise<Ort>,
   binary: string,
   open: (ort: Ort, manifest: Manifest, files: EngineFiles) => Promise<Engine>,
 ): Omit<EngineMaker, 'opens' | 'preference'> {
   const load = async (options: EngineOptions): Promise<Ort> => {
-    const ort = await runtime();
+    const ort = await runtime(options);
     await loadBinary(ort.env, binary, options);
     return ort;
   };
   return {
     whyNot: async () => ('WebAssembly' in globalThis ? null : 'this browser has no WebAssembly'),
-    label: async ({ threads }) =>
-      `onnxruntime-web ${(await runtime()).env.versions.web ?? ''} wasm, ${threadCount(threads)}`,
+    label: async (options) =>
+      `onnxruntime-web ${(await runtime(options)).env.versions.web ?? ''} wasm, ${threadCount(options.threads)}`,
     measure: async (options) => ({ speed: await measureGflops(await load(options), 'wasm'), cpuSpeed: null }),
     open: async (manifest, files, options) => open(await load(options), manifest, files),
   };

@@ -24,23 +24,17 @@ export interface Guess {
   readonly share: number;
 }
 
-/** Classes to return for each example. */
-const MAX_GUESSES = 3;
+/** Return the logarithm of each class's probability. */
+export function logSoftmax(logits: Float32Array): number[] {
+  const largest = logits.reduce((a, b) => Math.max(a, b));
+  const sum = logits.reduce((total, logit) => total + Math.exp(logit - largest), 0);
+  return Array.from(logits, (logit) => logit - largest - Math.log(sum));
+}
 
-/**
- * Return the most probable classes of each of `count` examples. The logits are the last `classes` values in an
- * example's outputs.
- */
-export function bestGuesses(outputs: Float32Array, count: number, classes: number): readonly (readonly Guess[])[] {
-  const row = outputs.length / count;
-  return Array.from({ length: count }, (_, at) => {
-    const logits = [...outputs.subarray((at + 1) * row - classes, (at + 1) * row)];
-    const largest = Math.max(...logits);
-    const powers = logits.map((logit) => Math.exp(logit - largest));
-    const sum = powers.reduce((total, power) => total + power, 0);
-    const guesses = powers.map((power, index) => ({ index, share: power / sum }));
-    return guesses.sort((a, b) => b.share - a.share || a.index - b.index).slice(0, MAX_GUESSES);
-  });
+/** Return the `top` most probable classes of an example, the best first. */
+export function bestGuesses(logits: Float32Array, top = 3): readonly Guess[] {
+  const guesses = logSoftmax(logits).map((logarithm, index) => ({ index, share: Math.exp(logarithm) }));
+  return guesses.sort((a, b) => b.share - a.share || a.index - b.index).slice(0, top);
 }
 
 /**

@@ -1,107 +1,43 @@
-/**
- * Runs tasks one after another: downloads their data, chooses an engine and trains with it, and abandons tasks that
- * were dropped.
- */
+/** Runs a gateway's tasks one after another: downloads their data, trains, and abandons tasks that were dropped. */
 import { MemoryResults, type Results } from '../objects/results';
 import { type ObjectStore, sha256Hex } from '../objects/store';
 import { type Policy, RefusalError } from '../privacy/policy';
-import { CheckError, parseJson } from '../schemas/checks';
+import { parseJson } from '../schemas/checks';
 import { TOKENIZER } from '../schemas/generated/constants';
 import type { Manifest } from '../schemas/generated/manifest';
 import { type Ref, type Task, TaskSpec } from '../schemas/generated/protocol';
 import { Admission } from './admission';
-import { choose, type EngineChoice, type Engines } from './choice';
 import { encodeUpdate, withState } from './encoding';
-import { type Engine, type EngineMaker, type EngineOptions, messageOf } from './engine';
-import { FrozenLayers, nameLayers } from './features';
+import { messageOf } from './engine';
+import { EnginePool, Interrupted, type Job, type PoolOptions, yieldToEvents } from './engine_pool';
 import { type TaskType, taskTypeOf } from './kind';
-import { filesOf, forwardBatch, offered, parseManifest, whyTooLarge } from './manifest';
+import { forwardBatch, parseManifest } from './manifest';
 import { bestGuesses, type OwnExamples, withoutExampleData } from './own_examples';
-import { formatSpeed, whyCpuIsFaster } from './speed';
+import { logitsOf } from './selection';
 import { type OnProgress, runTask } from './task';
 import type { TrainerCommand, TrainerEvent } from './trainer';
 import { personalRanges, type Range, readVector } from './user_state';
 
-/** The engines that a runner chooses from, and the limits of the device. */
-export interface RunnerOptions extends EngineOptions {
-  readonly engines: Engines;
-  /** The name of the requested engine, or empty. */
-  readonly wanted: string;
-  /** The browser's `navigator.deviceMemory`, if it has one. */
-  readonly deviceGigabytes: number | undefined;
-}
-
-/**
- * The engine of the latest task, and the digest of the artifacts that it has loaded. `layers` is the name of the frozen
- * layers whose results are kept, or null.
- */
-interface OpenEngine {
-  readonly name: string;
-  readonly artifacts: string;
-  readonly engine: Engine;
-  readonly layers: string | null;
-}
-
 type GuessCommand = Extract<TrainerCommand, { readonly type: 'guess' }>;
-
-/** The page has dropped the running task, because its lease has ended. */
-class TaskDropped extends Error {}
 
 export class TaskRunner {
   #current: { readonly lease: string; dropped: boolean; isMasked: boolean } | null = null;
   readonly #rounds: Rounds;
-  #opened: OpenEngine | null = null;
+  readonly engines: EnginePool;
   readonly #admission = new Admission((reason) => this.emit({ type: 'own.unused', reason }));
-  /** The engines that failed, with the reason. They are not used again until no other engine is left. */
-  readonly #failed = new Map<string, string>();
   /** What the frozen layers compute for the person's own examples. It is never written to the device. */
   readonly #ownResults = new MemoryResults();
   #queue: Promise<void> = Promise.resolve();
 
   constructor(
-    private readonly options: RunnerOptions,
+    options: PoolOptions,
     private readonly objects: ObjectStore,
     private readonly emit: (event: TrainerEvent, transfer?: Transferable[]) => void,
     /** What the frozen layers compute for users' examples. */
     private readonly results: Results = new MemoryResults(),
   ) {
-    this.#rounds = new Rounds(objects, async (spec, manifest) => void (await this.#choose(spec, manifest)));
-  }
-
-  /**
-   * Report the engine that will probably be used. A task can still need another one for its artifacts. Throws
-   * EngineChoiceError if no engine can be used.
-   */
-  async announce(): Promise<void> {
-    await this.#reportEngine(await choose(this.options.wanted, null, this.options.engines));
-  }
-
-  /**
-   * Measure the engine and report its speed. Unless the engine was requested, it is ruled out if it fails, or if it
-   * uses a GPU that is slower than the CPU. Then the next engine is measured.
-   */
-  async measure(): Promise<void> {
-    const { wanted, engines } = this.options;
-    // If another engine was measured before, there is no time left to compare thread counts.
-    let isFirst = true;
-    for (;;) {
-      const choice = await choose(wanted, null, this.#withFailures(engines)).catch(() => null);
-      if (choice === null) break;
-      const result = await choice.maker
-        .measure(this.options)
-        .catch((error: unknown) => `it failed: ${messageOf(error)}`);
-      const obstacle = typeof result === 'string' ? result : whyCpuIsFaster(result);
-      if (obstacle !== null && wanted === '') {
-        this.#failed.set(choice.name, obstacle);
-        isFirst = false;
-        continue;
-      }
-      if (typeof result === 'string') break;
-      await this.#reportEngine(choice);
-      const { speed, cpuSpeed } = result;
-      return this.emit({ type: 'measured', speed, threaded: isFirst && cpuSpeed === null, reason: formatSpeed(speed) });
-    }
-    this.emit({ type: 'measured', speed: null, threaded: false, reason: 'not measured' });
+    this.engines = new EnginePool(options, objects, emit);
+    this.#rounds = new Rounds(objects, this.engines);
   }
 
   /**
@@ -130,7 +66,7 @@ export class TaskRunner {
     try {
       await this.#train(lease, task);
     } catch (error) {
-      if (error instanceof TaskDropped) this.emit({ type: 'dropped', lease });
+      if (error instanceof Interrupted) this.emit({ type: 'dropped', lease });
       else if (error instanceof RefusalError) this.emit({ type: 'refused', lease, reason: error.message });
       else this.emit({ type: 'failed', lease, reason: messageOf(error), isMasked: this.#current.isMasked });
     } finally {
@@ -167,12 +103,12 @@ export class TaskRunner {
       terms,
     });
     const results = own === null ? this.results : this.#ownResults;
-    const result = await this.#withEngine(round, results, (engine, layers) => {
+    const result = await this.engines.use(round.job, results, (engine, layers) => {
       ready = performance.now();
       const onProgress: OnProgress = async (progress, predictions) => {
         this.emit({ type: 'progress', lease, progress, predictions });
         await yieldToEvents();
-        if (this.#current?.dropped) throw new TaskDropped();
+        if (this.#current?.dropped) throw new Interrupted();
       };
       const isOver = (): boolean => performance.now() - started >= 1000 * (spec.time_limit_s ?? Infinity);
       const atOnce = forwardBatch(manifest);
@@ -218,99 +154,15 @@ export class TaskRunner {
       const round = await this.#rounds.get(spec);
       const { taskType, base, manifest } = round;
       const shard = taskType.decode(bytes);
-      const outputs = await this.#withEngine(round, this.#ownResults, async (engine, layers) => {
+      const outputs = await this.engines.use(round.job, this.#ownResults, async (engine, layers) => {
         await engine.begin(base, round.spec.learning_rate);
         return engine.predict(await (layers ?? engine).features(shard.inputs(), shard.count), shard.count);
       });
-      this.emit({ type: 'guessed', id, guesses: bestGuesses(outputs, shard.count, manifest.model.classes.length) });
+      const logits = logitsOf(outputs, shard.count, manifest.model.classes.length);
+      this.emit({ type: 'guessed', id, guesses: logits.map((each) => bestGuesses(each)) });
     } catch (error) {
       this.emit({ type: 'no.guess', reason: messageOf(error) });
     }
-  }
-
-  /**
-   * Run `work` with the chosen engine, and with its frozen layers, which reuse the `results`. If it fails, all of it is
-   * repeated with the next usable engine.
-   */
-  async #withEngine<T>(
-    round: RoundInputs,
-    results: Results,
-    work: (engine: Engine, layers: FrozenLayers | null) => Promise<T>,
-  ): Promise<T> {
-    for (;;) {
-      const opened = await this.#open(round);
-      const { engine, layers } = opened;
-      try {
-        return await work(engine, layers === null ? null : new FrozenLayers(engine, layers, results));
-      } catch (error) {
-        if (error instanceof TaskDropped || error instanceof CheckError) throw error;
-        this.#failed.set(opened.name, `it failed: ${messageOf(error)}`);
-        this.#opened = null;
-        // Do not wait for the release: a broken engine may never respond.
-        opened.engine.release().catch(() => undefined);
-      }
-    }
-  }
-
-  /** Return an engine with the model loaded. It is reused as long as the tasks have the same artifacts. */
-  async #open({ spec, manifest }: RoundInputs): Promise<OpenEngine> {
-    const previous = this.#opened;
-    if (previous?.artifacts === spec.artifacts.sha256) return previous;
-    this.#opened = null;
-    await previous?.engine.release().catch(() => undefined);
-    for (;;) {
-      const choice = await this.#choose(spec, manifest);
-      const files = [...filesOf(manifest, choice.maker.opens)];
-      this.objects.need(
-        'engine',
-        files.map(([, ref]) => ref),
-      );
-      const bytes = await Promise.all(files.map(async ([role, ref]) => [role, await this.objects.get(ref)] as const));
-      try {
-        const engine = await choice.maker.open(manifest, new Map(bytes), this.options);
-        // The number of threads does not change the results.
-        const label = await choice.maker.label({ ...this.options, threads: 1 });
-        const layers = await nameLayers(manifest, new Map(files), label);
-        this.#opened = { name: choice.name, artifacts: spec.artifacts.sha256, engine, layers };
-      } catch (error) {
-        this.#failed.set(choice.name, `it cannot open the model: ${messageOf(error)}`);
-        continue;
-      }
-      await this.#reportEngine(choice);
-      return this.#opened;
-    }
-  }
-
-  /**
-   * Choose an engine for a model, and check that the model fits into memory. If the requested engine has failed, any
-   * other may be chosen. Engines that failed before are skipped.
-   */
-  async #choose(spec: TaskSpec, manifest: Manifest): Promise<EngineChoice> {
-    const { wanted, engines, deviceGigabytes } = this.options;
-    const requested = this.#failed.has(wanted) ? '' : wanted;
-    const choice = await choose(requested, Object.keys(offered(manifest)), this.#withFailures(engines)).catch(
-      (error: unknown) => {
-        this.#failed.clear();
-        throw error;
-      },
-    );
-    const batch = spec.batch_size ?? 1 + spec.augmentations;
-    const tooLarge = whyTooLarge(manifest, filesOf(manifest, choice.maker.opens).values(), batch, deviceGigabytes);
-    if (tooLarge !== null) throw new CheckError(tooLarge);
-    return choice;
-  }
-
-  /** Return all engines. Those that failed report this as the reason why they cannot be used. */
-  #withFailures(engines: Engines): Engines {
-    const withFailure = (name: string, maker: EngineMaker): EngineMaker => {
-      const failure = this.#failed.get(name);
-      return failure === undefined ? maker : { ...maker, whyNot: () => Promise.resolve(failure) };
-    };
-    return new Map([...engines].map(([name, maker]) => [name, withFailure(name, maker)]));
-  }
-
-  async #reportEngine({ name, maker, reason }: EngineChoice): Promise<void> {
-    this.emit({ type: 'ready', engine: await maker.label(this.options), reason: `${name}: ${reason}` });
   }
 }
 
@@ -319,21 +171,10 @@ function ownObjects({ shard, state }: Task): readonly Ref[] {
   return state === null ? [shard] : [shard, state];
 }
 
-/** Let the worker handle its messages. Waiting for the engine alone never returns to the event loop. */
-function yieldToEvents(): Promise<void> {
-  return new Promise((resolve) => {
-    const { port1, port2 } = new MessageChannel();
-    port1.onmessage = () => {
-      port1.close();
-      resolve();
-    };
-    port2.postMessage(null);
-  });
-}
-
 interface RoundInputs {
   readonly spec: TaskSpec;
   readonly manifest: Manifest;
+  readonly job: Job;
   readonly taskType: TaskType;
   readonly base: Float32Array;
   /** The server's control variate, or null for zeros. */
@@ -346,10 +187,9 @@ interface RoundInputs {
 class Rounds {
   #latest: { readonly spec: string; readonly inputs: Promise<RoundInputs> } | null = null;
 
-  /** `check` rejects if this client cannot do the tasks of a round. It is called before the large downloads. */
   constructor(
     private readonly objects: ObjectStore,
-    private readonly check: (spec: TaskSpec, manifest: Manifest) => Promise<void>,
+    private readonly engines: EnginePool,
   ) {}
 
   /**
@@ -372,7 +212,9 @@ class Rounds {
     const spec = parseJson(await objects.get(ref), TaskSpec, 'spec');
     const openKind = taskTypeOf(spec);
     const manifest = parseManifest(await objects.get(spec.artifacts));
-    await this.check(spec, manifest);
+    const job = { artifacts: spec.artifacts.sha256, manifest, batch: spec.batch_size ?? 1 + spec.augmentations };
+    // Reject a model that cannot be trained here before downloading it.
+    await this.engines.choose(job);
     objects.need('round', [spec.artifacts, spec.base_model, ...(spec.control === null ? [] : [spec.control])]);
     const bytes = await objects.get(spec.base_model, spec.run);
     const base = new Float32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / 4);
@@ -381,6 +223,6 @@ class Rounds {
         ? null
         : readVector(await objects.get(spec.control), base.length, "the server's control variate");
     const personal = personalRanges(manifest.trainable, spec.personal);
-    return { spec, manifest, taskType: openKind(manifest.model), base, control, personal };
+    return { spec, manifest, job, taskType: openKind(manifest.model), base, control, personal };
   }
 }

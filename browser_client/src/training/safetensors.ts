@@ -1,6 +1,7 @@
-/** Reads and writes shards. A shard is a safetensors file with the examples of one user in a single tensor. */
+/** Reads and writes safetensors files: weights, and shards, which have the examples of one user in a single tensor. */
 import { bytesOf } from '../schemas/bytes';
-import { CheckError, integer, list, literal, pair, parseJson, record } from '../schemas/checks';
+import { anything, CheckError, integer, list, literal, named, pair, parseJson, record } from '../schemas/checks';
+import type { TrainableTensor } from '../schemas/generated/manifest';
 import { sizeOf } from './manifest';
 
 /** Images [count, height, width, channels], row-major. */
@@ -32,6 +33,7 @@ export interface Rows<Data> {
 /** Bytes per value of each data type. */
 const BYTES = { U8: 1, F32: 4, I32: 4 } as const;
 type DataType = keyof typeof BYTES;
+const MAX_TENSORS = 100_000;
 
 /**
  * Read the images of a shard. Like `readVectors` and `readTokens`, it throws CheckError if the file is damaged or lacks
@@ -55,11 +57,35 @@ export const writeVectors = ({ count, size, data }: Rows<Float32Array>): Uint8Ar
 export const writeTokens = ({ count, size, data }: Rows<Int32Array>): Uint8Array<ArrayBuffer> =>
   writeTensor('tokens', 'I32', [count, size], data);
 
-/** Return a safetensors file with one tensor. */
 function writeTensor(name: string, dtype: DataType, shape: number[], data: ArrayBufferView): Uint8Array<ArrayBuffer> {
-  const entry = { dtype, shape, data_offsets: [0, data.byteLength] };
-  const header = new TextEncoder().encode(JSON.stringify({ [name]: entry }));
+  return writeFile({ [name]: { dtype, shape, data_offsets: [0, data.byteLength] } }, data);
+}
+
+function writeFile(entries: object, data: ArrayBufferView): Uint8Array<ArrayBuffer> {
+  const header = new TextEncoder().encode(JSON.stringify(entries));
   return bytesOf([BigUint64Array.of(BigInt(header.length)), header, data]);
+}
+
+/** Return a file with each of the tensors that make up `parameters`. */
+export function writeWeights(tensors: readonly TrainableTensor[], parameters: Float32Array): Uint8Array<ArrayBuffer> {
+  const entries = tensors.map(({ name, shape, offset }) => {
+    return [name, { dtype: 'F32', shape, data_offsets: [4 * offset, 4 * (offset + sizeOf(shape))] }] as const;
+  });
+  return writeFile({ __metadata__: { format: 'pt' }, ...Object.fromEntries(entries) }, parameters);
+}
+
+/** Read these tensors into one array, and ignore others. Throws CheckError if one is missing or has another shape. */
+export function readWeights(
+  file: Uint8Array<ArrayBuffer>,
+  tensors: readonly TrainableTensor[],
+): Float32Array<ArrayBuffer> {
+  const header = readHeader(file, 'weights');
+  const parts = tensors.map(({ name, shape }) => {
+    const found = readTensor(file, name, 'F32', shape.length, header);
+    if (found.shape.join() === shape.join()) return found.data;
+    throw new CheckError(`weights: ${name} has the shape [${found.shape.join(', ')}] instead of [${shape.join(', ')}]`);
+  });
+  return new Float32Array(bytesOf(parts).buffer);
 }
 
 /** Read the vectors of a shard. */
@@ -74,27 +100,34 @@ export function readTokens(file: Uint8Array<ArrayBuffer>): Rows<Int32Array<Array
   return { count: shape[0]!, size: shape[1]!, data: new Int32Array(data.buffer) };
 }
 
+/** The header of a file. `what` names the file in errors, and `size` is the number of bytes before the tensors. */
+interface Header {
+  readonly what: string;
+  readonly size: number;
+  readonly entries: Readonly<Record<string, unknown>>;
+}
+
+function readHeader(file: Uint8Array<ArrayBuffer>, what: string): Header {
+  const view = new DataView(file.buffer, file.byteOffset, file.byteLength);
+  const size = file.length >= 8 ? 8 + Number(view.getBigUint64(0, true)) : Infinity;
+  if (size > file.length) throw new CheckError(`${what}: the safetensors header is truncated`);
+  return { what, size, entries: parseJson(file.subarray(8, size), named(anything, MAX_TENSORS), what) };
+}
+
 /** Read the tensor with this name into a new buffer. */
 function readTensor(
   file: Uint8Array<ArrayBuffer>,
   name: string,
   dtype: DataType,
   axes: number,
+  { what, size, entries } = readHeader(file, 'shard'),
 ): { readonly shape: readonly number[]; readonly data: Uint8Array<ArrayBuffer> } {
-  const view = new DataView(file.buffer, file.byteOffset, file.byteLength);
-  const headerBytes = file.length >= 8 ? Number(view.getBigUint64(0, true)) : Infinity;
-  if (8 + headerBytes > file.length) throw new CheckError('shard: the safetensors header is truncated');
-  const entry = record({
-    dtype: literal(dtype),
-    shape: list(integer(0), axes, axes),
-    data_offsets: pair(integer(0)),
-  });
-  const header = parseJson(file.subarray(8, 8 + headerBytes), record({ [name]: entry }), 'shard');
-  const { shape, data_offsets } = header[name]!;
-  const [start, end] = data_offsets;
-  const data = file.slice(8 + headerBytes + start, 8 + headerBytes + end);
+  if (!Object.hasOwn(entries, name)) throw new CheckError(`${what}: the tensor ${name} is missing`);
+  const entry = record({ dtype: literal(dtype), shape: list(integer(0), axes, axes), data_offsets: pair(integer(0)) });
+  const { shape, data_offsets } = entry(entries[name], `${what}.${name}`);
+  const data = file.slice(size + data_offsets[0], size + data_offsets[1]);
   if (data.length !== sizeOf(shape) * BYTES[dtype]) {
-    throw new CheckError(`shard: ${data.length} bytes for ${name} of shape [${shape.join(', ')}]`);
+    throw new CheckError(`${what}: ${data.length} bytes for ${name} of shape [${shape.join(', ')}]`);
   }
   return { shape, data };
 }

@@ -48,16 +48,23 @@ export function predictBatchSize(logits: number): number {
   return Math.max(1, Math.floor(2 ** 24 / logits));
 }
 
-/**
- * Return the class with the largest logit for each of `count` examples, or the first one in a tie. The logits are the
- * last `classes` values in an example's outputs.
- */
-export function argmax(outputs: Float32Array, count: number, classes: number): number[] {
+/** Return the logits of each of `count` examples. They are the last `classes` values in an example's outputs. */
+export function logitsOf(outputs: Float32Array, count: number, classes: number): Float32Array[] {
   const row = outputs.length / count;
-  return Array.from({ length: count }, (_, at) => {
-    const logits = outputs.subarray((at + 1) * row - classes, (at + 1) * row);
+  return Array.from({ length: count }, (_, at) => outputs.subarray((at + 1) * row - classes, (at + 1) * row));
+}
+
+/** Return the class with the largest logit for each of `count` examples, or the first one in a tie. */
+export function argmax(outputs: Float32Array, count: number, classes: number): number[] {
+  return logitsOf(outputs, count, classes).map((logits) => {
     let best = 0;
     for (let index = 1; index < classes; index++) if (logits[index]! > logits[best]!) best = index;
     return best;
   });
+}
+
+/** Return the index of the level that is nearest to a quantity. */
+export function nearest(levels: readonly number[], quantity: number): number {
+  const distances = levels.map((level) => Math.abs(level - quantity));
+  return distances.indexOf(Math.min(...distances));
 }

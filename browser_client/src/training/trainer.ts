@@ -2,19 +2,23 @@
 import { MAX_RETRIES, retryDelayMs } from '../objects/requests';
 import type { Policy, Terms } from '../privacy/policy';
 import type { Ref, Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
+import type { EngineOptions } from './engine';
 import type { Exhibit } from './kind';
 import type { Guess, OwnExamples } from './own_examples';
 import type { TaskProgress } from './task';
 
-export interface TrainerSettings {
+/** How a worker computes, and how much it stores on the device. */
+export interface EngineSettings extends EngineOptions {
+  /** The name of the requested engine, or empty. */
+  readonly engine: string;
+  /** Limit for the downloads that the device keeps. With 0, it keeps no results of frozen layers either. */
+  readonly cacheBytes?: number;
+}
+
+export interface TrainerSettings extends EngineSettings {
   /** URL of the gateway's folder with objects. It ends in a slash. */
   readonly objectsFolder: string;
   readonly token: string;
-  /** URL of the folder with the WebAssembly binaries. It ends in a slash. */
-  readonly wasmFolder: string;
-  readonly threads: number;
-  /** The name of the requested engine, or empty. */
-  readonly engine: string;
 }
 
 export type TrainerCommand =
@@ -109,11 +113,15 @@ export interface Trainer {
 export class WorkerTrainer implements Trainer {
   onEvent: (event: TrainerEvent) => void = () => undefined;
   onCrash: (reason: string) => void = () => undefined;
-  readonly #worker = new RestartingWorker(
-    () => new Worker(new URL('./worker.ts', import.meta.url), { type: 'module', name: 'trainer' }),
-    (data) => this.onEvent(data as TrainerEvent),
-    (reason) => this.onCrash(reason),
-  );
+  readonly #worker: RestartingWorker;
+
+  constructor(make: () => WorkerLike) {
+    this.#worker = new RestartingWorker(
+      make,
+      (data) => this.onEvent(data as TrainerEvent),
+      (reason) => this.onCrash(reason),
+    );
+  }
 
   post(command: TrainerCommand): void {
     this.#worker.post(command);

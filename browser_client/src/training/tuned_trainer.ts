@@ -40,6 +40,7 @@ export class TunedTrainer implements Trainer {
   onCrash: (reason: string) => void = () => undefined;
   #trainer: Trainer;
   #settings: TrainerSettings | null = null;
+  #hasEnded = false;
   /**
    * The latest command of each type about the policy and the person's own examples. If another trainer replaces the
    * first, it needs them too.
@@ -62,6 +63,7 @@ export class TunedTrainer implements Trainer {
   }
 
   end(): void {
+    this.#hasEnded = true;
     this.#trainer.end();
   }
 
@@ -86,7 +88,8 @@ export class TunedTrainer implements Trainer {
       tried.push(candidate);
     }
     const best = fewestFastThreads(tried);
-    for (const { trainer } of tried) if (trainer !== best.trainer) trainer.end();
+    for (const { trainer } of tried) if (trainer !== best.trainer || this.#hasEnded) trainer.end();
+    if (this.#hasEnded) return;
     if (best.trainer !== this.#trainer) this.#lasting.forEach((command) => best.trainer.post(command));
     this.#trainer = this.#forwardEvents(best.trainer);
     if (best.ready !== null) this.onEvent(best.ready);

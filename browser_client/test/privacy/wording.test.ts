@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { NO_DEMANDS } from '../../src/privacy/policy';
-import { explain, type Offer } from '../../src/privacy/wording';
+import type { Offer } from '../../src/privacy/offer';
+import { explain } from '../../src/privacy/wording';
 import { termsOf } from './helpers';
 
 const open = (...args: Parameters<typeof termsOf>): Offer => ({ state: 'open', terms: termsOf(...args) });

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { choose, engines } from '../../src/training/choice';
+import { engines } from '../../src/training/all_engines';
+import { choose } from '../../src/training/choice';
 import { type EngineMaker, moduleName } from '../../src/training/engine';
 
 function maker(opens: string, preference: number, obstacle: string | null = null): EngineMaker {

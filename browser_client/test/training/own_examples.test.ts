@@ -2,9 +2,12 @@ import { expect, test } from 'vitest';
 import type { Task, UpdateMetrics } from '../../src/schemas/generated/protocol';
 import { bestGuesses, withoutExampleData } from '../../src/training/own_examples';
 import { readImages, writeImages } from '../../src/training/safetensors';
+import { logitsOf } from '../../src/training/selection';
 
 test('the most probable classes of each image come first, with their probabilities', () => {
-  const [first, second] = bestGuesses(new Float32Array([0, 1, 2, 3, 5, 5, 5, 5]), 2, 4);
+  const [first, second] = logitsOf(new Float32Array([0, 1, 2, 3, 5, 5, 5, 5]), 2, 4).map((logits) =>
+    bestGuesses(logits),
+  );
   expect(first!.map(({ index }) => index)).toEqual([3, 2, 1]);
   expect(first![0]!.share).toBeCloseTo(0.6439, 4);
   expect(second!.map(({ index, share }) => [index, share])).toEqual([

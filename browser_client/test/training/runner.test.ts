@@ -5,7 +5,8 @@ import { ObjectStore } from '../../src/objects/store';
 import { NO_DEMANDS } from '../../src/privacy/policy';
 import type { Ref, Task } from '../../src/schemas/generated/protocol';
 import type { Engine, EngineMaker } from '../../src/training/engine';
-import { type RunnerOptions, TaskRunner } from '../../src/training/runner';
+import type { PoolOptions } from '../../src/training/engine_pool';
+import { TaskRunner } from '../../src/training/runner';
 import type { TrainerEvent } from '../../src/training/trainer';
 import { memoryCache } from '../fakes';
 import { openSeal, protectionOf } from '../privacy/helpers';
@@ -76,7 +77,7 @@ class Setup {
       return files.has('prefix') ? new FrozenEngine(this.calls) : new CountingEngine(this.calls);
     },
   };
-  readonly options: { -readonly [K in keyof RunnerOptions]: RunnerOptions[K] } = {
+  readonly options: { -readonly [K in keyof PoolOptions]: PoolOptions[K] } = {
     engines: new Map([['counting', this.maker]]),
     wanted: '',
     deviceGigabytes: 8,
@@ -271,10 +272,10 @@ describe('the task runner', () => {
 
   test('reports the engine, or rejects an unknown one, before any download', async () => {
     const setup = new Setup();
-    await setup.runner.announce();
+    await setup.runner.engines.announce();
     expect(setup.events).toEqual([{ type: 'ready', engine: 'counting engine', reason: 'counting: the only engine' }]);
     setup.options.wanted = 'another';
-    await expect(setup.runner.announce()).rejects.toMatchObject({ code: 'engine_unknown' });
+    await expect(setup.runner.engines.announce()).rejects.toMatchObject({ code: 'engine_unknown' });
     expect(setup.fetched).toEqual([]);
   });
 
@@ -293,14 +294,14 @@ describe('the task runner', () => {
 
     test('reports the speed without downloads or training', async () => {
       const setup = new Setup();
-      await setup.runner.measure();
+      await setup.runner.engines.measure();
       expect(setup.events.at(-1)).toEqual({ type: 'measured', speed: 20, threaded: true, reason: '20 GFLOP/s' });
       expect([setup.fetched, setup.calls]).toEqual([[], []]);
     });
 
     test('selects a GPU that is faster than the CPU', async () => {
       const setup = withGpu(async () => ({ speed: 200, cpuSpeed: 20 }));
-      await setup.runner.measure();
+      await setup.runner.engines.measure();
       expect(setup.events).toMatchObject([{ engine: 'the GPU' }, { speed: 200, threaded: false }]);
     });
 
@@ -309,7 +310,7 @@ describe('the task runner', () => {
       ['fails', () => Promise.reject(new Error('it takes too long')), 'it failed: it takes too long'],
     ])('does not select a GPU that %s, also for later tasks', async (_, measure, reason) => {
       const setup = withGpu(measure);
-      await setup.runner.measure();
+      await setup.runner.engines.measure();
       expect(setup.events).toMatchObject([
         { engine: 'counting engine', reason: expect.stringContaining(reason) },
         { speed: 20, threaded: false },
@@ -321,10 +322,10 @@ describe('the task runner', () => {
 
     test('keeps a requested engine', async () => {
       const slow = withGpu(async () => SLOW_GPU, 'gpu');
-      await slow.runner.measure();
+      await slow.runner.engines.measure();
       expect(slow.events).toMatchObject([{ engine: 'the GPU' }, { speed: 5 }]);
       const broken = withGpu(() => Promise.reject(new Error('it takes too long')), 'gpu');
-      await broken.runner.measure();
+      await broken.runner.engines.measure();
       expect(broken.events).toEqual([{ type: 'measured', speed: null, threaded: false, reason: 'not measured' }]);
       await broken.runner.run('a', broken.task([1]));
       expect(broken.events).toContainEqual(expect.objectContaining({ engine: 'the GPU' }));

@@ -8,16 +8,16 @@ import type { ImageSpec, Manifest, TextClassifierSpec } from '../../schemas/gene
 import type { Scaling, TableSchema } from '../../schemas/generated/tables';
 import { type Column, encodeRows, isRequired } from '../../tables/encode';
 import { decodeFile, encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
-import { toImages } from '../../training/image_files';
-import { resizingOf, sidesOf } from '../../training/manifest';
+import { targetOf, toImages } from '../../training/image_files';
 import { readImages, writeImages, writeTokens, writeVectors } from '../../training/safetensors';
+import { nearest } from '../../training/selection';
 import { useLoaded, useModel } from '../context';
 import { shortList } from '../format';
 import type { OpenRun } from '../model';
 import { ExternalText, FileButton, Problem } from '../parts/elements';
 import { ImageCanvas } from '../parts/gallery';
 import type { OwnList, Row } from './examples';
-import { nearest, OwnTraining } from './training';
+import { OwnTraining } from './training';
 
 /** Add image files. */
 export function OwnImages({
@@ -31,8 +31,7 @@ export function OwnImages({
 }): JSX.Element {
   const model = useModel();
   const { own } = model;
-  const [height, width] = sidesOf(images.image_size);
-  const target = { height, width, channels: images.channels, resizing: resizingOf(manifest) };
+  const target = targetOf(manifest, images);
   const isGrey = target.channels === 1;
   const invertLight = isGrey && own.invertLight;
   const format = JSON.stringify({ ...target, invertLight });

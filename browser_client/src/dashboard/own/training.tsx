@@ -3,6 +3,7 @@ import type { ComponentChildren, JSX } from 'preact';
 import { useContext, useEffect } from 'preact/hooks';
 import { trainsOnAll } from '../../runs/settings_table';
 import type { Guess } from '../../training/own_examples';
+import { nearest } from '../../training/selection';
 import { runStartOf, useDroppedFiles, useModel } from '../context';
 import { percent, quantity } from '../format';
 import type { OpenRun } from '../model';
@@ -184,10 +185,4 @@ function LabelInput(props: {
       ))}
     </select>
   );
-}
-
-/** Return the index of the level that is nearest to a quantity. */
-export function nearest(levels: readonly number[], quantity: number): number {
-  const distances = levels.map((level) => Math.abs(level - quantity));
-  return distances.indexOf(Math.min(...distances));
 }

@@ -1,9 +1,9 @@
 /** Shows what leaves the device in the runs on offer, and lets the person set demands. Reports do not load it. */
 import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { openRuns } from '../../gateway/api';
-import { type Policy, RefusalError, type Terms, whyRefused, whyTooWeak, withChangedKeys } from '../../privacy/policy';
-import { explain, type Offer } from '../../privacy/wording';
-import type { RunLine } from '../../schemas/generated/gateway';
+import { type Offer, offerOf } from '../../privacy/offer';
+import { type Policy, type Terms, whyRefused, whyTooWeak, withChangedKeys } from '../../privacy/policy';
+import { explain } from '../../privacy/wording';
 import { useLoaded, useModel } from '../context';
 import { Card } from './elements';
 
@@ -15,22 +15,11 @@ export const RunOffer = createContext<Offer | null>(null);
 /** Return what a run offers, or null while its statements are being verified. */
 export function useOffer(run: string): Offer | null {
   const helpers = useModel().runList?.find((line) => line.run === run)?.helpers;
-  const { value, problem } = useLoaded(helpers ? JSON.stringify([run, helpers]) : null, () => verify(run, helpers!));
+  const { value, problem } = useLoaded(helpers ? JSON.stringify([run, helpers]) : null, async () =>
+    offerOf({ run, helpers: helpers! }, (await import('../../privacy/statements')).verified),
+  );
   if (helpers === null) return PLAIN;
   return problem === '' ? value : { state: 'invalid', reason: `its terms cannot be checked (${problem})` };
-}
-
-async function verify(run: string, helpers: NonNullable<RunLine['helpers']>): Promise<Offer> {
-  const awaited = Object.keys(helpers).filter((name) => helpers[name] === null);
-  if (awaited.length > 0) return { state: 'awaiting', helpers: awaited };
-  const { verifiedTerms } = await import('../../privacy/statements');
-  const signed = Object.values(helpers).flatMap((statement) => statement ?? []);
-  try {
-    return { state: 'open', terms: verifiedTerms(run, signed) };
-  } catch (error) {
-    if (!(error instanceof RefusalError)) throw error;
-    return { state: 'invalid', reason: error.message };
-  }
 }
 
 /** Return why the tab does not train under these terms, or null. `own` is true for the person's own examples. */

@@ -2,7 +2,7 @@
 import type * as Ort from 'onnxruntime-web';
 import { STEP } from '../../schemas/generated/constants';
 import { EngineError, type EngineMaker, type EngineOptions } from '../engine';
-import { loadBinary } from '../ort_binary';
+import { importFile, loadBinary } from '../ort_binary';
 import { measureGflops } from '../speed';
 import { openStepEngine } from '../step_engine';
 
@@ -18,7 +18,7 @@ export const ENGINE: EngineMaker = {
     const adapter = await navigator.gpu.requestAdapter();
     return adapter?.info.isFallbackAdapter === true ? 'the GPU is emulated in software' : null;
   },
-  label: async () => `onnxruntime-web ${(await runtime()).env.versions.web ?? ''} webgpu`,
+  label: async (options) => `onnxruntime-web ${(await runtime(options)).env.versions.web ?? ''} webgpu`,
   /** Measure GPU and CPU with the same binary, so that the comparison needs no further download. */
   async measure(options) {
     const ort = await loadRuntime(options);
@@ -35,11 +35,11 @@ export const ENGINE: EngineMaker = {
 };
 
 async function loadRuntime(options: EngineOptions): Promise<typeof Ort> {
-  const ort = await runtime();
+  const ort = await runtime(options);
   await loadBinary(ort.env, 'ort-wasm-simd-threaded.asyncify', { ...options, threads: 1 });
   return ort;
 }
 
-function runtime(): Promise<typeof Ort> {
-  return import('onnxruntime-web/webgpu');
+function runtime(options: EngineOptions): Promise<typeof Ort> {
+  return importFile('ort.webgpu.min.mjs', options);
 }

@@ -17,13 +17,15 @@ export const openKind: OpenKind = (model) => {
         throw new CheckError(`shard: a token is a number from 0 to ${classes.length - 1}`);
       }
       const windows = Array.from({ length: count }, (_, at) => [...data.subarray(at * tokens, (at + 1) * tokens)]);
+      // The model learns to predict the next token at every position.
+      const targets = (index: number, label: number): number[] => [...windows[index]!.slice(1), label];
       return {
         count,
         exhibit: { type: 'windows', texts: windows.map((window) => textOf(window.map((id) => classes[id]!))) },
         inputs: (start = 0, end = count) => Float32Array.from(data.subarray(start * tokens, end * tokens)),
-        // The model learns to predict the next token at every position.
+        targets,
         batches: (chosen, task, spec) =>
-          plainBatches(chosen, task, spec, (index) => [...windows[index]!.slice(1), task.labels[index]!]),
+          plainBatches(chosen, task, spec, (index) => targets(index, task.labels[index]!)),
       };
     },
     // Only the last position counts as the prediction, because there the model has seen the whole window.

@@ -1,6 +1,6 @@
 /** Classification of vectors, such as the rows of a table or small flattened images. */
 import { CheckError } from '../../schemas/checks';
-import type { OpenKind } from '../kind';
+import type { Exhibit, OpenKind } from '../kind';
 import { type Images, readVectors, type Rows } from '../safetensors';
 import { argmax, plainBatches, predictBatchSize } from '../selection';
 
@@ -16,9 +16,11 @@ export const openKind: OpenKind = (model) => {
       if (!vectors.data.every(Number.isFinite)) throw new CheckError('shard: a vector has a NaN or an infinity');
       return {
         count: vectors.count,
-        exhibit: isImage(vectors.size)
-          ? { type: 'vectors', pictures: toImages(vectors), rows: vectors }
-          : { type: 'rows', rows: vectors },
+        get exhibit(): Exhibit {
+          return isImage(vectors.size)
+            ? { type: 'vectors', pictures: toImages(vectors), rows: vectors }
+            : { type: 'rows', rows: vectors };
+        },
         inputs: (start = 0, end = vectors.count) => vectors.data.subarray(start * vectors.size, end * vectors.size),
         batches: plainBatches,
       };

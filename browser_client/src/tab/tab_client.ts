@@ -1,0 +1,128 @@
+/** A page as a client: connects a trainer with the gateway. The dashboard and fedbus-client both train through it. */
+import { Client, type ClientView } from '../gateway/client';
+import { Connection, type ConnectionOptions } from '../gateway/connection';
+import type { Policy, Terms } from '../privacy/policy';
+import type { OwnExamples } from '../training/own_examples';
+import { type EngineSettings, RestartingWorker, type WorkerLike, WorkerTrainer } from '../training/trainer';
+import { TunedTrainer } from '../training/tuned_trainer';
+import { ScreenLock } from './screen_lock';
+import { type Settings, socketUrl } from './settings';
+
+export type GatewayMessage = Parameters<ConnectionOptions['onMessage']>[0];
+export type TabState = 'idle' | 'connecting' | 'waiting' | 'training' | 'paused' | 'error';
+
+export interface TabOptions
+  extends
+    Pick<Settings, 'gateway' | 'token' | 'client' | 'threads'>,
+    Omit<EngineSettings, 'threads'>,
+    Pick<ConnectionOptions, 'helloFields'> {
+  readonly keepsScreenOn: boolean;
+  /** Start a worker that runs `serve`. */
+  readonly makeWorker: (name: 'trainer' | 'ticker') => WorkerLike;
+  readonly onChange: () => void;
+  /** Called when a task of a protected run begins. */
+  readonly onTerms?: (terms: Terms) => void;
+}
+
+/**
+ * Milliseconds (10 minutes) for which the screen stays on without a task, because rounds have pauses between them. The
+ * limit saves the battery of a tab that waits days for the next run.
+ */
+const SCREEN_ON_MS = 600_000;
+
+export class TabClient {
+  readonly screen: ScreenLock;
+  protected readonly trainer: TunedTrainer;
+  readonly #client: Client;
+  readonly #ticker: RestartingWorker;
+  readonly #keepsScreenOn: boolean;
+  #lastBusy = 0;
+
+  /** Start the workers. The client connects only after `start`. */
+  constructor({ keepsScreenOn, makeWorker, onChange, onTerms, ...settings }: TabOptions) {
+    const { gateway, threads } = settings;
+    this.#keepsScreenOn = keepsScreenOn;
+    this.trainer = new TunedTrainer(() => new WorkerTrainer(() => makeWorker('trainer')), threads);
+    this.#client = new Client(
+      this.trainer,
+      (handlers) =>
+        new Connection({
+          ...settings,
+          url: socketUrl(gateway),
+          ...handlers,
+          onMessage: (message) => handlers.onMessage(this.inspect(message)),
+        }),
+      onChange,
+      onTerms,
+    );
+    this.screen = new ScreenLock(onChange);
+    this.#ticker = new RestartingWorker(
+      () => makeWorker('ticker'),
+      () => this.#tick(),
+      (reason) => this.trainer.onCrash(`timer worker: ${reason}`),
+    );
+    addEventListener('pagehide', this.#leave);
+    const objectsFolder = new URL('objects/', gateway).href;
+    this.trainer.post({ type: 'settings', settings: { ...settings, objectsFolder, threads: threads[0]! } });
+  }
+
+  get view(): ClientView {
+    return this.#client.view;
+  }
+
+  get state(): TabState {
+    return stateOf(this.view);
+  }
+
+  start(): void {
+    this.#lastBusy = performance.now();
+    this.#client.start();
+  }
+
+  /** Finish the task in training, and take no more. */
+  pause(): void {
+    this.#client.pause();
+  }
+
+  /** Leave the gateway, end the workers and release the screen. The object must not be used afterwards. */
+  end(): void {
+    removeEventListener('pagehide', this.#leave);
+    this.trainer.end();
+    this.#ticker.end();
+    this.screen.end();
+    this.#client.end();
+  }
+
+  /** From now on refuse the runs that do not meet this policy. */
+  follow(policy: Policy): void {
+    this.trainer.post({ type: 'policy', policy });
+  }
+
+  /** Train on the person's own examples once a round. With null, train only on the users' examples again. */
+  trainOn(own: OwnExamples | null): void {
+    this.view.ownProblem = '';
+    this.trainer.post({ type: 'own', examples: own });
+  }
+
+  /** Return the message that the client gets in place of one from the gateway. */
+  protected inspect(message: GatewayMessage): GatewayMessage {
+    return message;
+  }
+
+  readonly #leave = (): void => this.#client.leave();
+
+  #tick(): void {
+    this.#client.tick();
+    const { current, running, stuck } = this.view;
+    if (current !== null) this.#lastBusy = performance.now();
+    const isWaiting = running && performance.now() - this.#lastBusy < SCREEN_ON_MS;
+    this.screen.keepOn(this.#keepsScreenOn && !stuck && (current !== null || isWaiting));
+  }
+}
+
+export function stateOf(view: ClientView): TabState {
+  if (view.stuck) return 'error';
+  if (view.current !== null) return 'training';
+  if (!view.running) return view.connection === 'closed' ? 'idle' : 'paused';
+  return view.connection === 'open' ? 'waiting' : 'connecting';
+}

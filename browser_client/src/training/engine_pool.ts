@@ -1,0 +1,188 @@
+/** Chooses an engine for a model and keeps it open. If the engine fails, the next one takes over. */
+import type { Results } from '../objects/results';
+import type { ObjectStore } from '../objects/store';
+import { CheckError } from '../schemas/checks';
+import type { Manifest } from '../schemas/generated/manifest';
+import { choose, type EngineChoice, type Engines } from './choice';
+import { type Engine, type EngineMaker, type EngineOptions, messageOf } from './engine';
+import { FrozenLayers, nameLayers } from './features';
+import { filesOf, offered, whyTooLarge } from './manifest';
+import { formatSpeed, whyCpuIsFaster } from './speed';
+import type { TrainerEvent } from './trainer';
+
+/** The engines to choose from, and the limits of the device. */
+export interface PoolOptions extends EngineOptions {
+  readonly engines: Engines;
+  /** The name of the requested engine, or empty. */
+  readonly wanted: string;
+  /** The browser's `navigator.deviceMemory`, if it has one. */
+  readonly deviceGigabytes: number | undefined;
+}
+
+/** What an engine is needed for. `artifacts` identifies the model, and `batch` is the number of examples in a step. */
+export interface Job {
+  readonly artifacts: string;
+  readonly manifest: Manifest;
+  readonly batch: number;
+}
+
+/** The engine of the latest job. `layers` is the name of the frozen layers whose results are kept, or null. */
+interface OpenEngine {
+  readonly name: string;
+  readonly artifacts: string;
+  readonly engine: Engine;
+  readonly layers: string | null;
+}
+
+/** The page does not want the running work any more. The engine has not failed. */
+export class Interrupted extends Error {}
+
+/** The work needs more memory than this browser has. */
+export class TooLargeError extends CheckError {
+  readonly code = 'model_too_large';
+}
+
+export class EnginePool {
+  #opened: OpenEngine | null = null;
+  /** The engines that failed, with the reason. They are not used again until no other engine is left. */
+  readonly #failed = new Map<string, string>();
+
+  constructor(
+    private readonly options: PoolOptions,
+    private readonly objects: Pick<ObjectStore, 'get' | 'need'>,
+    private readonly emit: (event: Extract<TrainerEvent, { type: 'ready' | 'measured' }>) => void,
+  ) {}
+
+  /**
+   * Report the engine that will probably be used. A model can still need another one. Throws
+   * EngineChoiceError if no engine can be used.
+   */
+  async announce(): Promise<void> {
+    await this.#reportEngine(await choose(this.options.wanted, null, this.options.engines));
+  }
+
+  /**
+   * Measure the engine and report its speed. Unless the engine was requested, it is ruled out if it fails, or if it
+   * uses a GPU that is slower than the CPU. Then the next engine is measured.
+   */
+  async measure(): Promise<void> {
+    const { wanted, engines } = this.options;
+    // If another engine was measured before, there is no time left to compare thread counts.
+    let isFirst = true;
+    for (;;) {
+      const choice = await choose(wanted, null, this.#withFailures(engines)).catch(() => null);
+      if (choice === null) break;
+      const result = await choice.maker
+        .measure(this.options)
+        .catch((error: unknown) => `it failed: ${messageOf(error)}`);
+      const obstacle = typeof result === 'string' ? result : whyCpuIsFaster(result);
+      if (obstacle !== null && wanted === '') {
+        this.#failed.set(choice.name, obstacle);
+        isFirst = false;
+        continue;
+      }
+      if (typeof result === 'string') break;
+      await this.#reportEngine(choice);
+      const { speed, cpuSpeed } = result;
+      return this.emit({ type: 'measured', speed, threaded: isFirst && cpuSpeed === null, reason: formatSpeed(speed) });
+    }
+    this.emit({ type: 'measured', speed: null, threaded: false, reason: 'not measured' });
+  }
+
+  /**
+   * Run `work` with the chosen engine, and with its frozen layers, which reuse the `results`. If it fails, all of it is
+   * repeated with the next usable engine.
+   */
+  async use<T>(
+    job: Job,
+    results: Results,
+    work: (engine: Engine, layers: FrozenLayers | null) => Promise<T>,
+  ): Promise<T> {
+    for (;;) {
+      const opened = await this.open(job);
+      const { engine, layers } = opened;
+      try {
+        return await work(engine, layers === null ? null : new FrozenLayers(engine, layers, results));
+      } catch (error) {
+        if (error instanceof Interrupted || error instanceof CheckError) throw error;
+        this.#failed.set(opened.name, `it failed: ${messageOf(error)}`);
+        this.#opened = null;
+        // Do not wait for the release: a broken engine may never respond.
+        opened.engine.release().catch(() => undefined);
+      }
+    }
+  }
+
+  /** Return an engine with the model loaded. It is reused as long as the jobs have the same artifacts. */
+  async open(job: Job): Promise<OpenEngine> {
+    const { artifacts, manifest } = job;
+    const previous = this.#opened;
+    if (previous?.artifacts === artifacts) return previous;
+    this.#opened = null;
+    await previous?.engine.release().catch(() => undefined);
+    for (;;) {
+      const choice = await this.choose(job);
+      const files = [...filesOf(manifest, choice.maker.opens)];
+      this.objects.need(
+        'engine',
+        files.map(([, ref]) => ref),
+      );
+      const bytes = await Promise.all(files.map(async ([role, ref]) => [role, await this.objects.get(ref)] as const));
+      try {
+        const engine = await choice.maker.open(manifest, new Map(bytes), this.options);
+        // The number of threads does not change the results.
+        const label = await choice.maker.label({ ...this.options, threads: 1 });
+        const layers = await nameLayers(manifest, new Map(files), label);
+        this.#opened = { name: choice.name, artifacts, engine, layers };
+      } catch (error) {
+        this.#failed.set(choice.name, `it cannot open the model: ${messageOf(error)}`);
+        continue;
+      }
+      await this.#reportEngine(choice);
+      return this.#opened;
+    }
+  }
+
+  /**
+   * Choose an engine for a model, and check that the model fits into memory. If the requested engine has failed, any
+   * other may be chosen. Engines that failed before are skipped.
+   */
+  async choose({ manifest, batch }: Job): Promise<EngineChoice> {
+    const { wanted, engines, deviceGigabytes } = this.options;
+    const requested = this.#failed.has(wanted) ? '' : wanted;
+    const choice = await choose(requested, Object.keys(offered(manifest)), this.#withFailures(engines)).catch(
+      (error: unknown) => {
+        this.#failed.clear();
+        throw error;
+      },
+    );
+    const tooLarge = whyTooLarge(manifest, filesOf(manifest, choice.maker.opens).values(), batch, deviceGigabytes);
+    if (tooLarge !== null) throw new TooLargeError(tooLarge);
+    return choice;
+  }
+
+  /** Return all engines. Those that failed report this as the reason why they cannot be used. */
+  #withFailures(engines: Engines): Engines {
+    const withFailure = (name: string, maker: EngineMaker): EngineMaker => {
+      const failure = this.#failed.get(name);
+      return failure === undefined ? maker : { ...maker, whyNot: () => Promise.resolve(failure) };
+    };
+    return new Map([...engines].map(([name, maker]) => [name, withFailure(name, maker)]));
+  }
+
+  async #reportEngine({ name, maker, reason }: EngineChoice): Promise<void> {
+    this.emit({ type: 'ready', engine: await maker.label(this.options), reason: `${name}: ${reason}` });
+  }
+}
+
+/** Let the worker handle its messages. Waiting for the engine alone never returns to the event loop. */
+export function yieldToEvents(): Promise<void> {
+  return new Promise((resolve) => {
+    const { port1, port2 } = new MessageChannel();
+    port1.onmessage = () => {
+      port1.close();
+      resolve();
+    };
+    port2.postMessage(null);
+  });
+}
