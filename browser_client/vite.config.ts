@@ -4,6 +4,7 @@
  */
 import { defaultClientConditions } from 'vite';
 import { defineConfig } from 'vitest/config';
+import { clientBundlesPlugin } from './plugins/client-bundles.ts';
 import { compressedPlugin } from './plugins/compressed.ts';
 import { copyOrtPlugin } from './plugins/copy-ort.ts';
 import { oneFilePlugin } from './plugins/one-file.ts';
@@ -19,7 +20,11 @@ export default defineConfig(({ mode }) => ({
   plugins:
     mode === 'viewer'
       ? [oneFilePlugin()]
-      : [patchOrtPlugin(), copyOrtPlugin(), ...(mode === 'production' ? [compressedPlugin()] : [])],
+      : [
+          patchOrtPlugin(),
+          copyOrtPlugin(),
+          ...(mode === 'production' ? [clientBundlesPlugin(), compressedPlugin()] : []),
+        ],
   worker: { format: 'es', plugins: () => [patchOrtPlugin()] },
   // Select the builds of onnxruntime-web that load their binaries from the folder of the page.
   resolve: { conditions: ['onnxruntime-web-use-extern-wasm', ...defaultClientConditions] },

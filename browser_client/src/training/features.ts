@@ -132,17 +132,22 @@ export class Features {
     return features;
   }
 
+  /** Return the features of the examples at these indices, which `compute` has seen. */
+  ofExamples(indices: readonly number[]): Float32Array<ArrayBuffer> {
+    return joined(indices.map((index) => this.#kept[index] ?? this.shard.inputs(index, index + 1)));
+  }
+
   /** Return the features of a batch: those of the user's own examples, then those of the generated ones. */
   async ofBatch(batch: Batch): Promise<Float32Array<ArrayBuffer>> {
     const { indices, generatedCount, recipe } = batch;
-    const parts = indices.map((index) => this.#kept[index] ?? this.shard.inputs(index, index + 1));
-    if (generatedCount === 0) return joined(parts);
+    const own = this.ofExamples(indices);
+    if (generatedCount === 0) return own;
     const compute = (): Promise<Float32Array<ArrayBuffer>> => this.#ofGenerated(batch);
     const generated =
       this.layers === null || recipe === undefined
         ? await compute()
         : await this.layers.ofGenerated(this.shard.inputs(indices[0]!, indices[0]! + 1), recipe, compute);
-    return joined([...parts, generated]);
+    return joined([own, generated]);
   }
 
   async #ofGenerated({ generatedInputs, generatedCount }: Batch): Promise<Float32Array<ArrayBuffer>> {

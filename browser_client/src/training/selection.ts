@@ -21,9 +21,15 @@ export function selectExamples(
  */
 export function shuffledBatches(chosen: readonly number[], size: number, seed: number): number[][] {
   const key = mix(seed);
-  const order = [...chosen].sort((a, b) => randomBits(key, a) - randomBits(key, b));
-  return Array.from({ length: Math.ceil(order.length / size) }, (_, at) => order.slice(at * size, (at + 1) * size));
+  return inParts(
+    [...chosen].sort((a, b) => randomBits(key, a) - randomBits(key, b)),
+    size,
+  );
 }
+
+/** Divide indices into parts of `size`. The last part may be smaller. */
+export const inParts = (indices: readonly number[], size: number): number[][] =>
+  Array.from({ length: Math.ceil(indices.length / size) }, (_, at) => indices.slice(at * size, (at + 1) * size));
 
 /**
  * Return steps on the chosen examples without augmentation. `targets` returns the targets of the example at an index,

@@ -1,0 +1,58 @@
+/**
+ * Builds the modules of fedbus-client into the folder of the page, beside the engines' files. Each is one file, whose
+ * name has no hash, so that other sites can link to it and their bundlers can copy it.
+ */
+import { join } from 'node:path';
+import { build, type Plugin } from 'vite';
+
+const SOURCES = join(import.meta.dirname, '..', 'src');
+/** The source of each file. A file imports the others instead of containing them, unless it is a worker. */
+const BUNDLES = {
+  'client.js': 'package/client.ts',
+  'client-run.js': 'package/visit.ts',
+  'client-worker.js': 'package/worker/main.ts',
+};
+
+async function bundle(fileName: string, source: string, outDir: string): Promise<void> {
+  const entry = join(SOURCES, source);
+  const others: Plugin = {
+    name: 'fedbus:other-bundles',
+    enforce: 'pre',
+    async resolveId(id, importer) {
+      const resolved = importer === undefined ? null : await this.resolve(id, importer);
+      const [other] = Object.entries(BUNDLES).find(([, path]) => join(SOURCES, path) === resolved?.id) ?? [];
+      return other === undefined ? resolved : { id: `./${other}`, external: true };
+    },
+  };
+  await build({
+    configFile: false,
+    logLevel: 'warn',
+    publicDir: false,
+    plugins: [others],
+    build: {
+      target: 'es2022',
+      outDir,
+      emptyOutDir: false,
+      reportCompressedSize: false,
+      lib: { entry, formats: ['es'], fileName: () => fileName },
+      rolldownOptions: {
+        output: { codeSplitting: false, minify: true, comments: false },
+        makeAbsoluteExternalsRelative: false,
+        checks: { bundlerTimings: false },
+      },
+    },
+  });
+}
+
+export function clientBundlesPlugin(): Plugin {
+  return {
+    name: 'fedbus:client-bundles',
+    writeBundle: {
+      order: 'pre',
+      sequential: true,
+      async handler({ dir }) {
+        await Promise.all(Object.entries(BUNDLES).map(([fileName, source]) => bundle(fileName, source, dir!)));
+      },
+    },
+  };
+}

@@ -1,0 +1,157 @@
+/** The public types of fedbus-client. The module imports nothing, so that the package's declarations are complete. */
+
+/** Settings for everything that loads later. */
+export interface Env {
+  /** The folder with the package's files. By default, they are beside `client.js`, or where the bundler has put them. */
+  files?: string | URL;
+  /** Threads for training on the CPU. More than one needs a cross-origin isolated page. */
+  threads?: number;
+  /** Limit for the downloads that the browser keeps, by default 1 GiB. With 0, it keeps none. */
+  cacheBytes?: number;
+}
+
+/** An image file, `<img>`, `<canvas>`, the current frame of a `<video>`, or `ImageData`. It is resized for the model. */
+export type Example = ImageBitmapSource | ArrayLike<number> | string;
+/** Images, vectors or texts, such as an array or a `FileList`. A model takes one of the three. */
+export type Examples = Iterable<Example> | ArrayLike<Example>;
+/** For each example a class name or index. For a model that estimates a quantity, the number itself. */
+export type Labels = Iterable<string | number> | ArrayLike<string | number>;
+
+/** `auto` measures GPU and CPU, and takes the faster one. `wasm` is the CPU. */
+export type Device = 'auto' | 'wasm' | 'webgpu';
+
+export interface Prediction {
+  readonly label: string;
+  /** The probability of the class, from 0 to 1. */
+  readonly score: number;
+  /** The estimate, if the model estimates a quantity. It then makes one prediction, whose score is 1. */
+  readonly value?: number;
+}
+
+export interface Evaluation {
+  /** The mean cross-entropy. For a quantity, the mean squared error in standard deviations. */
+  readonly loss: number;
+  /** The share of correct predictions. For a quantity, R². */
+  readonly accuracy: number;
+}
+
+export interface EpochResult {
+  /** Counts from 1. */
+  readonly epoch: number;
+  /** The mean loss of the epoch's examples, each before its step. */
+  readonly loss: number;
+  readonly validation?: Evaluation;
+}
+
+export interface StepResult {
+  /** Counts from 1 to `steps`, through all epochs. */
+  readonly step: number;
+  readonly steps: number;
+  readonly loss: number;
+}
+
+export interface Progress {
+  readonly loaded: number;
+  readonly total: number;
+}
+
+export interface LoadOptions {
+  device?: Device;
+  /** Names for the first outputs. So a model with ten outputs can learn two classes of your own. */
+  classes?: readonly string[];
+  /** Receives the bytes of the model's files. */
+  onProgress?: (bytes: Progress) => void;
+  signal?: AbortSignal;
+}
+
+export interface CallOptions {
+  /** Receives the number of examples that have passed through the model, or before training through its frozen layers. */
+  onProgress?: (examples: Progress) => void;
+  /** Ends the call after the current step. It then rejects with the signal's reason. The weights keep what was learned. */
+  signal?: AbortSignal;
+}
+
+export interface PredictOptions extends CallOptions {
+  /** The largest number of classes for each example, by default 10. */
+  top?: number;
+}
+
+export interface FitOptions extends CallOptions {
+  /** By default 1. */
+  epochs?: number;
+  /** By default 32. */
+  batchSize?: number;
+  /** By default that of `fedbus artifacts build`. */
+  learningRate?: number;
+  /** A share of the examples to hold out, or other examples with their labels. They are evaluated after each epoch. */
+  validation?: number | readonly [Examples, Labels];
+  /** Each epoch takes the examples in a new order, unless this is false. */
+  shuffle?: boolean;
+  /** Determines the orders and the examples that are held out. The same calls give the same model also without it. */
+  seed?: number;
+  onEpoch?: (result: EpochResult) => void;
+  onStep?: (result: StepResult) => void;
+}
+
+/** What a model takes and returns, and which engine runs it. */
+export interface About {
+  readonly name: string;
+  readonly input: 'images' | 'vectors' | 'texts';
+  /** The shape of one example inside the model: [channels, height, width], [values] or [tokens]. */
+  readonly shape: readonly number[];
+  readonly classes: readonly string[];
+  readonly engine: string;
+  readonly threads: number;
+  /** Why the model has this engine and this number of threads. */
+  readonly reason: string;
+}
+
+/** What the visitor is asked to agree to. */
+export interface Offer {
+  readonly gateway: string;
+  /** The names of the open runs. */
+  readonly runs: readonly string[];
+  /** A sentence about what the page downloads. */
+  readonly downloads: string;
+  /** Everything that the page sends. */
+  readonly sends: readonly string[];
+  /** What masks do not protect. It is empty unless a run masks its updates. */
+  readonly unprotected: readonly string[];
+  /** One paragraph that says what happens. */
+  readonly text: string;
+}
+
+export interface ClientOptions {
+  /** From `fedbus token create --role train --run NAME`. Only a gateway without tokens needs none. */
+  token?: string;
+  /**
+   * Asked before the page trains or sends anything about the device. It is asked again only if the answer was no, or if
+   * what the page sends has changed.
+   */
+  consent: (offer: Offer) => boolean | Promise<boolean>;
+  /** The client's name at the gateway, by default a random one. No two visitors may have the same. */
+  name?: string;
+  device?: Device;
+  /** Keep a phone from locking its screen, which would stop the training. By default false. */
+  keepScreenOn?: boolean;
+}
+
+/** `finished` means that the token's run is over. */
+export type Phase =
+  'idle' | 'asking' | 'declined' | 'connecting' | 'waiting' | 'training' | 'paused' | 'finished' | 'failed';
+
+/** The state of a client. `Problem` is FedbusError. */
+export interface StateWith<Problem> {
+  readonly phase: Phase;
+  /** The run and round of the latest task. */
+  readonly run: string | null;
+  readonly round: number | null;
+  /** The completed part of that task, from 0 to 1, and the loss of its latest step. */
+  readonly share: number;
+  readonly loss: number | null;
+  /** The number of updates that the gateway has accepted from this client. */
+  readonly updates: number;
+  readonly engine: string;
+  /** Why the client has failed. In other phases, a problem in spite of which it continues. */
+  readonly error: Problem | null;
+}

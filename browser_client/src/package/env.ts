@@ -1,0 +1,75 @@
+/** Finds the package's files, and starts its worker from any origin. */
+import { threadCounts } from '../tab/settings';
+import type { EngineSettings } from '../training/trainer';
+import type { Device, Env } from './api';
+import { FedbusError } from './errors';
+
+/** Settings for everything that loads later. */
+export const env: Env = {};
+
+const WORKER = 'client-worker.js';
+const ENGINES: Readonly<Record<Device, string>> = { auto: '', wasm: 'ort-wasm', webgpu: 'ort-webgpu' };
+
+/** Return the URL of each file. Bundlers find, copy and rename a file only if its URL is written out like this. */
+function fileUrls(): Readonly<Record<string, string>> {
+  const bundled = {
+    [WORKER]: new URL(/* @vite-ignore */ './client-worker.js', import.meta.url),
+    'ort.wasm.min.mjs': new URL(/* @vite-ignore */ './ort.wasm.min.mjs', import.meta.url),
+    'ort.webgpu.min.mjs': new URL(/* @vite-ignore */ './ort.webgpu.min.mjs', import.meta.url),
+    'ort-wasm-simd-threaded.mjs': new URL(/* @vite-ignore */ './ort-wasm-simd-threaded.mjs', import.meta.url),
+    'ort-wasm-simd-threaded.wasm': new URL(/* @vite-ignore */ './ort-wasm-simd-threaded.wasm', import.meta.url),
+    'ort-wasm-simd-threaded.asyncify.mjs': new URL(
+      /* @vite-ignore */ './ort-wasm-simd-threaded.asyncify.mjs',
+      import.meta.url,
+    ),
+    'ort-wasm-simd-threaded.asyncify.wasm': new URL(
+      /* @vite-ignore */ './ort-wasm-simd-threaded.asyncify.wasm',
+      import.meta.url,
+    ),
+  };
+  const folder = env.files && new URL(String(env.files).replace(/\/*$/, '/'), document.baseURI);
+  return Object.fromEntries(Object.entries(bundled).map(([name, url]) => [name, folder ? folder + name : url.href]));
+}
+
+/** Return the settings for workers, with the thread counts to choose from. Throws FedbusError outside of a web page. */
+export function engineSettings(
+  device: Device = 'auto',
+): Omit<EngineSettings, 'threads'> & { threads: readonly number[] } {
+  if (!('Worker' in globalThis && 'document' in globalThis)) {
+    throw new FedbusError('platform', 'training needs a browser');
+  }
+  if (!Object.hasOwn(ENGINES, device)) throw new FedbusError('options', "`device` must be 'auto', 'wasm' or 'webgpu'");
+  const threads = threadCounts(env.threads ?? null, {
+    isolated: crossOriginIsolated,
+    processors: navigator.hardwareConcurrency,
+  });
+  const cache = env.cacheBytes === undefined ? {} : { cacheBytes: env.cacheBytes };
+  return { engine: ENGINES[device], wasmFolder: '', renamed: fileUrls(), threads, ...cache };
+}
+
+const importers = new Map<string, string>();
+
+/** Start the package's worker. A page may not start one from another origin, but a worker may import it from there. */
+export function makeWorker(name: 'model' | 'trainer' | 'ticker'): Worker {
+  const url = fileUrls()[WORKER]!;
+  if (new URL(url).origin !== origin && !importers.has(url)) {
+    importers.set(url, URL.createObjectURL(new Blob([`import ${JSON.stringify(url)}`], { type: 'text/javascript' })));
+  }
+  return new Worker(importers.get(url) ?? url, { type: 'module', name });
+}
+
+/** Return the error for a worker that did not load. Browsers do not say why. */
+export const workerMissing = (): FedbusError => new FedbusError('files', `${fileUrls()[WORKER]} did not load`);
+
+/** Return the absolute form of an address. Throws FedbusError if it is none, or if the browser would block it. */
+export function reachableUrl(address: string | URL): URL {
+  if (!address || !URL.canParse(address, document.baseURI)) {
+    throw new FedbusError('options', `${JSON.stringify(address)} is not an address`);
+  }
+  const url = new URL(address, document.baseURI);
+  const isLoopback = /^(127\.[\d.]+|\[::1\]|(.+\.)?localhost)$/.test(url.hostname);
+  if (location.protocol === 'https:' && /^(http|ws):/.test(url.protocol) && !isLoopback) {
+    throw new FedbusError('mixed_content', `a page with HTTPS cannot load from ${url.origin}`);
+  }
+  return url;
+}

@@ -1,0 +1,35 @@
+/** The errors of fedbus-client, each with advice. docs/errors.md describes the codes. */
+
+const NEW_TOKEN = "The gateway's operator makes one with `fedbus token create --role train --run NAME`.";
+const RETRY = 'Check the connection, and try again.';
+/** The worker brings the hints for its own errors, so that a page need not load them. */
+const HINTS: Readonly<Record<string, string>> = {
+  closed: 'Load the model again.',
+  content_policy: "Add the sources that the README of fedbus-client lists to the page's policy.",
+  files: "Put the package's files beside client.js, or name their folder in `env.files`.",
+  local_network: "Allow the local network in the site's settings of the browser.",
+  mixed_content: 'Serve it over HTTPS too.',
+  no_run: 'Try again when the operator has started it.',
+  options: 'The README of fedbus-client lists the options.',
+  platform: 'Call it in a web page. Elsewhere, use `fedbus client --native 1`.',
+  role: NEW_TOKEN,
+  token: NEW_TOKEN,
+  unreachable: "Check the gateway's address, and that it runs.",
+  version: 'Take client.js or the package from this gateway.',
+};
+
+/** Every failure of the package. `code` is stable, `message` says what happened, and `hint` what to do. */
+export class FedbusError extends Error {
+  override readonly name = 'FedbusError';
+
+  constructor(
+    readonly code: string,
+    message: string,
+    readonly hint: string = HINTS[code] ?? RETRY,
+  ) {
+    const sentence = message.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/[^.]$/, '$&.');
+    // The console shows the stack, which begins with this text.
+    super(`${sentence} ${hint} [${code}]`);
+    this.message = sentence;
+  }
+}

@@ -1,0 +1,152 @@
+/** Asks a gateway what it offers this page, and turns the answer into words and demands. It sends nothing else. */
+import { GatewayApi, GatewayError, openRuns } from '../gateway/api';
+import { type Offer as RunOffer, offerOf, readStatement } from '../privacy/offer';
+import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';
+import { explain } from '../privacy/wording';
+import { list, named, optional, record, text, withDefault } from '../schemas/checks';
+import { PROTOCOL_VERSION, STEP } from '../schemas/generated/constants';
+import { ClientInfo, type RunLine } from '../schemas/generated/gateway';
+import { Ref } from '../schemas/generated/protocol';
+import type { Offer } from './api';
+import { FedbusError } from './errors';
+
+/** Milliseconds for a request. The browser may first ask the visitor for access to the local network. */
+const TIMEOUT_MS = 30_000;
+/** The part of a manifest that gives the size of the download. */
+const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
+
+/** The state of a gateway, as far as a token opens it. */
+export interface Survey {
+  readonly info: ClientInfo;
+  readonly open: readonly RunLine[];
+  /** True if the token is for one run. */
+  readonly isForOneRun: boolean;
+  /** True if that run is over. */
+  readonly isOver: boolean;
+}
+
+/** What the visitor agrees to. With `terms`, their own examples may be used in a run. */
+export interface Agreement {
+  readonly offer: Offer;
+  readonly policy: Policy;
+  readonly terms: Terms | null;
+}
+
+export class Gateway {
+  readonly #api: GatewayApi;
+
+  constructor(
+    readonly url: string,
+    readonly token: string,
+  ) {
+    this.#api = new GatewayApi(url, token, TIMEOUT_MS);
+  }
+
+  /** Return the state of the gateway. Throws FedbusError if this page cannot train for it. */
+  async survey(): Promise<Survey> {
+    const info = await new GatewayApi(this.url, '', TIMEOUT_MS)
+      .get('client.json', ClientInfo)
+      .catch((error: GatewayError) => this.#explainSilence(error));
+    if (!info.protocols.includes(PROTOCOL_VERSION)) {
+      throw new FedbusError('version', `this package does not speak the protocol of fedbus ${info.version}`);
+    }
+    if (!info.origin_allowed) {
+      const hint = `Its operator allows it with FEDBUS_GATEWAY_ORIGINS=${origin}.`;
+      throw new FedbusError('origin_refused', `the gateway does not accept pages of ${origin}`, hint);
+    }
+    const { role, run } = await this.#api.me().catch(rethrow);
+    if (role === 'watch') throw new FedbusError('role', 'this token may watch, but not train');
+    return { info, isForOneRun: run !== null, ...(await this.runs(run !== null)) };
+  }
+
+  async runs(isForOneRun: boolean): Promise<Pick<Survey, 'open' | 'isOver'>> {
+    const lines = await this.#api.runs().catch(rethrow);
+    const names = openRuns(lines);
+    const open = lines.filter(({ run }) => names.includes(run));
+    return { open, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
+  }
+
+  /**
+   * Return what the visitor has to agree to, or null while a run waits for its helpers. `own` names the visitor's own
+   * examples and their run, if they have any. Throws FedbusError if the page must not train for the runs.
+   *
+   * The statements of helpers are not verified here, because that needs more code than a page should load before
+   * consent. The worker verifies those of each task, and refuses any that are weaker than the agreement.
+   */
+  async agreement(open: readonly RunLine[], own: { run: string; noun: string } | null): Promise<Agreement | null> {
+    const offers = open.map((line) => offerOf(line, readStatement));
+    if (offers.some(({ state }) => state === 'awaiting')) return null;
+    const terms = offers.map((offer, at) => termsOrThrow(offer, open[at]!.run, open[at]!.run === own?.run));
+    const policy = policyFor(terms);
+    const wordings = (open.length > 0 ? offers : [{ state: 'no run' } as const]).map((offer, at) =>
+      explain(offer, policy, own !== null && open[at]?.run === own.run ? own.noun : null),
+    );
+    const all = (part: 'summary' | 'sent' | 'unprotected'): string[] => [...new Set(wordings.flatMap((w) => w[part]))];
+    const downloads = await this.#downloads(open);
+    const intro = `This page can use your device to train a model for ${new URL(this.url).host}.`;
+    const sends = open.length > 0 ? all('sent') : explain({ state: 'open', terms: null }, policy, null).sent;
+    const runs = open.map(({ run }) => run);
+    const text = [intro, ...all('summary'), downloads].join(' ');
+    const offer = { gateway: this.url, runs, downloads, sends, unprotected: all('unprotected'), text };
+    return { offer, policy, terms: terms[runs.indexOf(own?.run ?? '')] ?? null };
+  }
+
+  async #downloads(open: readonly RunLine[]): Promise<string> {
+    const sizes = open.map(async ({ artifacts, run }) => {
+      if (artifacts === null) return 0;
+      const { files, engines } = await this.#api.get(`objects/${artifacts.sha256}`, ManifestFiles).catch(rethrow);
+      if (engines[STEP] === undefined && open.length === 1) {
+        const hint = 'Its operator must build the artifacts again.';
+        throw new FedbusError('engine_unavailable', `only the gateway's own page can train the model of ${run}`, hint);
+      }
+      return [...(engines[STEP] ?? []), 'trainable'].reduce((sum, role) => sum + (files[role]?.size ?? 0), 0);
+    });
+    const bytes = (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
+    const size = bytes > 0 ? ` (${bytes < 1e6 ? 'less than 1' : Math.round(bytes / 1e6)} MB)` : '';
+    return `It downloads a training engine (4 to 11 MB), the model${size}, and the examples of each task.`;
+  }
+
+  async #explainSilence({ code, message }: GatewayError): Promise<never> {
+    const name = 'local-network-access' as PermissionName;
+    const permission = await navigator.permissions?.query({ name }).catch(() => null);
+    if (code === 'unreachable' && permission?.state === 'denied') {
+      throw new FedbusError('local_network', `this page may not reach the local network, so perhaps not ${this.url}`);
+    }
+    if (code === 'host') throw new FedbusError(code, message, 'Or give the IP address of the gateway.');
+    throw new FedbusError('unreachable', `no gateway that serves client.js answers at ${this.url}`);
+  }
+}
+
+function rethrow(error: unknown): never {
+  throw error instanceof GatewayError ? new FedbusError(error.code, error.message) : error;
+}
+
+function termsOrThrow(offer: RunOffer, run: string, isOwn: boolean): Terms | null {
+  const terms = offer.state === 'open' ? offer.terms : null;
+  const reason =
+    offer.state === 'invalid'
+      ? offer.reason
+      : (whyRefused(terms, { ...NO_DEMANDS, isSecure: isSecureContext }) ??
+        (isOwn && terms ? whyTooWeak(terms) : null));
+  if (reason === null) return terms;
+  throw new FedbusError(
+    'run_refused',
+    `the page does not train for ${run}, because ${reason}`,
+    "Tell the run's operator.",
+  );
+}
+
+/** Return the policy that refuses every later run with less protection than all of these have. */
+function policyFor(runs: readonly (Terms | null)[]): Policy {
+  const policy = { ...NO_DEMANDS, isSecure: isSecureContext };
+  const terms = runs.flatMap((each) => each ?? []);
+  if (terms.length === 0 || terms.length < runs.length) return policy;
+  const inAll = terms[0]!.helpers.filter(({ key }) => terms.every(({ helpers }) => helpers.some((h) => h.key === key)));
+  return {
+    ...policy,
+    requiresProtection: true,
+    pins: new Map(inAll.map(({ name, key }) => [name, key])),
+    minNoise: Math.min(...terms.map(({ noise }) => noise)),
+    minUsers: Math.min(...terms.map(({ min_users }) => min_users)),
+  };
+}

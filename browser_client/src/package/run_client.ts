@@ -1,0 +1,211 @@
+/** This page as a client of a gateway: asks for consent, and then trains as the dashboard does. */
+import { sleep } from '../objects/requests';
+import { NAME } from '../schemas/generated/constants';
+import { gatewayBase } from '../tab/settings';
+import type { ClientOptions, Examples, Labels, Phase, StateWith } from './api';
+import { labelled, WorkerCalls } from './calls';
+import { watchPolicy } from './content_policy';
+import { engineSettings, makeWorker, reachableUrl, workerMissing } from './env';
+import { FedbusError } from './errors';
+import { type Agreement, Gateway } from './offer';
+import type { Visit, VisitState } from './visit';
+import type { Converted } from './worker/messages';
+
+export type ClientState = StateWith<FedbusError>;
+
+const IDLE: ClientState = {
+  phase: 'idle',
+  run: null,
+  round: null,
+  share: 0,
+  loss: null,
+  updates: 0,
+  engine: '',
+  error: null,
+};
+/** Milliseconds between two questions while a run waits for its helpers. */
+const POLL_MS = 3_000;
+
+/** This page as a client of a gateway. Creating it starts no worker and sends no request. */
+export class Client {
+  readonly #address: string | URL;
+  readonly #options: ClientOptions;
+  readonly #listeners = new Set<() => void>();
+  #state = Object.freeze(IDLE);
+  /** Lasts from `start` to `stop` or a failure. */
+  #session: AbortController | null = null;
+  #tab: Visit | null = null;
+  #own: (Converted & { readonly run: string }) | null = null;
+  #conversions: Promise<unknown> = Promise.resolve();
+  /** The latest agreement of the visitor, and the type of their own examples that it covers. */
+  #agreed: (Agreement & { readonly noun: string | undefined }) | null = null;
+
+  constructor(gateway: string | URL, options: ClientOptions) {
+    if (typeof options?.consent !== 'function') {
+      throw new FedbusError(
+        'options',
+        'the option `consent` is missing',
+        'Try `consent: ({ text }) => confirm(text)`.',
+      );
+    }
+    if (options.name !== undefined && !NAME.test(options.name)) {
+      throw new FedbusError('options', '`name` must have 1 to 64 letters, digits, - or _');
+    }
+    this.#address = gateway;
+    this.#options = options;
+  }
+
+  /** A frozen snapshot, which is replaced at each change. */
+  get state(): ClientState {
+    return this.#state;
+  }
+
+  /** Call `listener` after each change of `state`. Returns a function that ends this. */
+  readonly subscribe = (listener: () => void): (() => void) => {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  };
+
+  /** Ask for consent, connect and train. This also works after `pause`, `stop` and a failure. */
+  start(): void {
+    if (this.#session !== null) return this.#tab?.start();
+    const settings = engineSettings(this.#options.device);
+    const { signal } = (this.#session = new AbortController());
+    this.#set({ phase: this.#agreed === null ? 'asking' : 'connecting', error: null });
+    this.#begin(settings, signal).catch((error: unknown) => signal.aborted || this.#fail(error));
+  }
+
+  /** Finish the current task, and take no more. */
+  pause(): void {
+    if (this.#tab !== null) this.#tab.pause();
+    else if (this.#session !== null) this.#end('paused');
+  }
+
+  /** Leave the gateway at once, end the workers and release the screen. */
+  stop(): void {
+    this.#end('idle');
+  }
+
+  /**
+   * Train on the visitor's own examples once in each round of the open run. They stay in the browser; the update is sent.
+   * A visitor who has agreed to less is asked again. Empty lists end this.
+   */
+  async use(examples: Examples, labels: Labels): Promise<void> {
+    const { renamed } = engineSettings();
+    const done = Promise.all([labelled(examples, labels), this.#conversions]).then(async ([sent]) => {
+      let own = null;
+      if (sent.examples.length > 0) {
+        const gateway = this.#gateway();
+        const [line, other] = (await gateway.survey()).open;
+        if (other !== undefined) throw new FedbusError('token', 'own examples need a token for one run');
+        if (!line?.artifacts) throw new FedbusError('no_run', 'own examples need an open run');
+        const { url, token } = gateway;
+        const calls = new WorkerCalls([url, ...Object.values(renamed!)]);
+        const converted = calls.call('convert', { ...sent, url, token, artifacts: line.artifacts });
+        own = { ...(await converted.finally(() => calls.close())), run: line.run };
+      }
+      this.#replaceOwn(own);
+    });
+    this.#conversions = Promise.allSettled([this.#conversions, done]).then(() => undefined);
+    return done;
+  }
+
+  #replaceOwn(own: (Converted & { readonly run: string }) | null): void {
+    const isCovered = own === null || (own.noun === this.#own?.noun && own.run === this.#own.run);
+    this.#own = own;
+    if (isCovered) return this.#tab?.trainOn(own && { ...own, terms: this.#agreed!.terms });
+    // Before that, the session looks at the examples itself.
+    if (this.#tab === null) return;
+    const wasRunning = this.#tab.view.running;
+    this.#end('paused');
+    if (wasRunning) this.start();
+  }
+
+  #gateway(): Gateway {
+    const url = reachableUrl(this.#address);
+    return new Gateway(gatewayBase(url.href, url), this.#options.token ?? '');
+  }
+
+  async #begin(settings: ReturnType<typeof engineSettings>, signal: AbortSignal): Promise<void> {
+    // Return a result only while the session lasts.
+    const within = async <T>(work: T): Promise<Awaited<T>> =>
+      Promise.resolve(work).finally(() => signal.throwIfAborted());
+    // React's strict mode starts, stops and starts again at once. Only the last start must have an effect.
+    await within(sleep(0));
+    const gateway = this.#gateway();
+    const block = (message: string): void => this.#fail(new FedbusError('content_policy', message));
+    watchPolicy(document, [gateway.url, ...Object.values(settings.renamed!)], block, signal);
+    for (;;) {
+      await within(this.#conversions);
+      const own = this.#own;
+      const survey = await within(gateway.survey());
+      if (survey.isOver) return this.#end('finished');
+      const agreement = await within(gateway.agreement(survey.open, own));
+      if (agreement === null) {
+        this.#set({ phase: 'waiting' });
+        await within(sleep(POLL_MS));
+        continue;
+      }
+      const asked = { ...agreement, noun: own?.noun };
+      if (this.#agreed === null || !covers(this.#agreed, asked)) {
+        this.#set({ phase: 'asking' });
+        if (!(await within(this.#options.consent(agreement.offer)))) return this.#end('declined');
+        this.#agreed = asked;
+      }
+      this.#set({ phase: 'connecting' });
+      const { Visit } = await within(import('./visit').catch(() => Promise.reject(workerMissing())));
+      // The visitor has not agreed to examples that were added in the meantime.
+      if (own !== this.#own) continue;
+      this.#tab = new Visit({ ...settings, makeWorker }, this.#options, gateway, survey, this.#state.updates, {
+        onState: (state) => this.#show(state),
+        onOver: () => this.#end('finished'),
+      });
+      this.#tab.follow(this.#agreed.policy);
+      this.#tab.trainOn(own && { ...own, terms: this.#agreed.terms });
+      return this.#tab.start();
+    }
+  }
+
+  #show({ error: problem, ...state }: VisitState): void {
+    const found =
+      problem &&
+      (problem.code === 'files' ? workerMissing() : new FedbusError(problem.code, problem.message, problem.hint));
+    const error = found?.message === this.#state.error?.message ? this.#state.error : found;
+    if (state.phase === 'failed') this.#fail(error);
+    else this.#set({ ...state, error });
+  }
+
+  #fail(error: unknown): void {
+    this.#end('failed', error instanceof FedbusError ? error : new FedbusError('training', String(error)));
+    // A page that shows only a progress bar would otherwise fail without a trace.
+    console.error(error);
+  }
+
+  #end(phase: Phase, error: FedbusError | null = null): void {
+    this.#session?.abort();
+    this.#tab?.end();
+    this.#session = this.#tab = null;
+    this.#set({ phase, error });
+  }
+
+  #set(changes: Partial<ClientState>): void {
+    if (Object.entries(changes).every(([key, value]) => this.#state[key as keyof ClientState] === value)) return;
+    this.#state = Object.freeze({ ...this.#state, ...changes });
+    // A listener may call `stop`, or throw. Neither must happen in the middle of the client's own work.
+    for (const listener of this.#listeners) queueMicrotask(() => this.#listeners.has(listener) && listener());
+  }
+}
+
+/** Return whether a visitor who has agreed to `given` need not be asked about `asked`. */
+function covers(given: Agreement & { noun: unknown }, asked: typeof given): boolean {
+  const demands = ({ policy }: Agreement): string => JSON.stringify([policy, [...policy.pins]]);
+  const own = ({ noun, terms, offer }: typeof given): string => JSON.stringify([noun, terms, offer.runs]);
+  return demands(given) === demands(asked) && (asked.noun === undefined || own(given) === own(asked));
+}
+
+/** Create a client and start it. */
+export function join(gateway: string | URL, options: ClientOptions): Client {
+  const client = new Client(gateway, options);
+  client.start();
+  return client;
+}

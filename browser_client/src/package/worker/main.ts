@@ -1,0 +1,44 @@
+/** The worker of fedbus-client. Its name says what it is: a `Model`, or a client's trainer or timer. */
+import { byPreference } from '../../training/choice';
+import type { EngineMaker } from '../../training/engine';
+import { Interrupted, yieldToEvents } from '../../training/engine_pool';
+import { serve } from '../../training/serve';
+import { watchPolicy } from '../content_policy';
+import { LocalModel } from './local_model';
+import type { Call, Reply, ToWorker } from './messages';
+import { problemOf } from './problems';
+
+// `ort-training` needs another 3 MB, and only artifacts of early versions need `ort-training`.
+const engines = byPreference(
+  import.meta.glob<EngineMaker>(['../../training/engines/*.ts', '!**/ort_training.ts'], {
+    eager: true,
+    import: 'ENGINE',
+  }),
+);
+const reply = (message: Reply): void => self.postMessage(message);
+
+function serveModel(): void {
+  const model = new LocalModel(engines, (urls) =>
+    watchPolicy(self, urls, (message) => reply({ type: 'blocked', message })),
+  );
+  let isInterrupted = false;
+  const call: Call = {
+    emit: (name, value) => reply({ type: 'event', name, value }),
+    async proceed() {
+      await yieldToEvents();
+      if (isInterrupted) throw new Interrupted();
+    },
+  };
+  self.onmessage = async ({ data }: MessageEvent<ToWorker>) => {
+    isInterrupted = data.type === 'interrupt';
+    if (data.type === 'interrupt') return;
+    try {
+      reply({ type: 'result', value: await model[data.method as keyof LocalModel](data.request as never, call) });
+    } catch (error) {
+      reply({ type: 'error', ...problemOf(error) });
+    }
+  };
+}
+
+if (self.name === 'model') serveModel();
+else serve(engines);

@@ -1,0 +1,44 @@
+/** What a page and the worker of its `Model` send each other. The worker runs one call at a time. */
+
+/** An address, or files with their paths. A single file is a ZIP file. */
+export type Source = string | readonly (readonly [path: string, file: Blob])[];
+/** An example as the page gave it, so it may also be anything else. */
+export type SentExample = Blob | ImageBitmap | ImageData | ArrayLike<number> | string;
+
+export interface Labelled {
+  readonly examples: readonly SentExample[];
+  readonly labels: readonly (string | number)[];
+}
+
+/** A visitor's examples for a run's model. `noun` is what the visitor calls them. */
+export interface Converted {
+  readonly noun: string;
+  readonly shard: Uint8Array<ArrayBuffer>;
+  readonly labels: readonly number[];
+}
+
+export type ToWorker =
+  { readonly type: 'call'; readonly method: string; readonly request: unknown } | { readonly type: 'interrupt' };
+
+type EventName = 'onProgress' | 'onStep' | 'onEpoch' | 'onAbout';
+
+/** The arguments of a FedbusError. */
+export interface Problem {
+  readonly code: string;
+  readonly message: string;
+  readonly hint: string | undefined;
+}
+
+export type Reply =
+  | { readonly type: 'event'; readonly name: EventName; readonly value: unknown }
+  | { readonly type: 'result'; readonly value: unknown }
+  | ({ readonly type: 'error' } & Problem)
+  /** The page's Content-Security-Policy blocks something that the worker needs. */
+  | { readonly type: 'blocked'; readonly message: string };
+
+/** The page's side of the running call. */
+export interface Call {
+  emit(name: EventName, value: unknown): void;
+  /** Throw Interrupted if the page does not want the result any more. */
+  proceed(): Promise<void>;
+}

@@ -1,0 +1,39 @@
+/** The errors of a `Model` inside its worker, and what the page is told about them. */
+import { CheckError } from '../../schemas/checks';
+import { messageOf } from '../../training/engine';
+import type { Problem } from './messages';
+
+const FOLDER = 'Give the folder that `fedbus artifacts build` wrote, or a ZIP file of it.';
+const HINTS: Readonly<Record<string, string>> = {
+  diverged: 'Choose a smaller `learningRate`, and scale vectors to values near 0.',
+  engine_unavailable: "Try `device: 'auto'` or another browser.",
+  examples: '`model.about` says what the model takes.',
+  labels: 'Give one class name or index for each example. The option `classes` names your own.',
+  model_invalid: FOLDER,
+  model_too_large: 'Use a smaller `batchSize`, fewer examples, or a smaller model.',
+  object_corrupt: "Copy the model's whole folder to the server again.",
+  object_missing: FOLDER,
+  object_unreachable: 'Check the connection. Another site must send `Access-Control-Allow-Origin`.',
+  weights: 'Give a file that `save` wrote for the same model.',
+};
+
+/** The page gets this as a FedbusError. It is a CheckError, so no other engine is tried. */
+export class InputError extends CheckError {
+  /** Without a `hint`, the page gets that of the code. */
+  constructor(
+    readonly code: string,
+    message: string,
+    readonly hint?: string,
+  ) {
+    super(message);
+  }
+}
+
+export function problemOf(error: unknown): Problem {
+  // The browser throws RangeError if it cannot allocate an array.
+  const other =
+    error instanceof CheckError ? 'model_invalid' : error instanceof RangeError ? 'model_too_large' : 'training';
+  const { code: own, hint } = Object(error) as Partial<InputError>;
+  const code = typeof own === 'string' ? own : other;
+  return { code, message: messageOf(error), hint: hint ?? HINTS[code] };
+}
