@@ -5,6 +5,7 @@
 import { defaultClientConditions } from 'vite';
 import { defineConfig } from 'vitest/config';
 import { clientBundlesPlugin } from './plugins/client-bundles.ts';
+import { clientPackagePlugin } from './plugins/client-package.ts';
 import { compressedPlugin } from './plugins/compressed.ts';
 import { copyOrtPlugin } from './plugins/copy-ort.ts';
 import { oneFilePlugin } from './plugins/one-file.ts';
@@ -23,7 +24,7 @@ export default defineConfig(({ mode }) => ({
       : [
           patchOrtPlugin(),
           copyOrtPlugin(),
-          ...(mode === 'production' ? [clientBundlesPlugin(), compressedPlugin()] : []),
+          ...(mode === 'production' ? [clientBundlesPlugin(), clientPackagePlugin(), compressedPlugin()] : []),
         ],
   worker: { format: 'es', plugins: () => [patchOrtPlugin()] },
   // Select the builds of onnxruntime-web that load their binaries from the folder of the page.
