@@ -9,6 +9,7 @@ const SOURCES = join(import.meta.dirname, '..', 'src');
 /** The source of each file. A file imports the others instead of containing them, unless it is a worker. */
 const BUNDLES = {
   'client.js': 'package/client.ts',
+  'client-element.js': 'package/element.ts',
   'client-run.js': 'package/visit.ts',
   'client-worker.js': 'package/worker/main.ts',
 };

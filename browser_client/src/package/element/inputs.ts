@@ -1,0 +1,176 @@
+/** The fields in which a visitor gives examples: pictures from files or the camera, and lines of text or numbers. */
+import { type About, type Example, FedbusError } from '../client';
+import { button, counted, h } from './view';
+
+/** Pixels of a thumbnail's side, enough for a screen with double density. */
+const THUMBNAIL = 112;
+/** Milliseconds between two pictures while the visitor holds the button. */
+const BURST_MS = 250;
+
+/** The element's one camera. It shows its picture in the field that has opened it. */
+export class Camera {
+  readonly video = h('video', 'video', { autoplay: true, muted: true, playsInline: true, ariaLabel: 'Camera' });
+  #session: AbortController | null = null;
+
+  constructor(
+    signal: AbortSignal,
+    private readonly onError: (error: FedbusError) => void,
+  ) {
+    signal.addEventListener('abort', () => this.close());
+    document.addEventListener('visibilitychange', () => this.close(), { signal });
+  }
+
+  close(): void {
+    this.#session?.abort();
+  }
+
+  /** Return a button that opens the camera in `place`, and closes it. `use` runs when the camera shows a picture. */
+  button(place: HTMLElement, use: (closed: AbortSignal) => void): HTMLElement {
+    const toggle = async (): Promise<void> => {
+      const wasOpen = node.ariaPressed === 'true';
+      this.close();
+      if (wasOpen) return;
+      const session = (this.#session = new AbortController());
+      const { signal } = session;
+      node.ariaPressed = 'true';
+      place.replaceChildren();
+      signal.onabort = () => ((node.ariaPressed = 'false'), place.replaceChildren());
+      try {
+        const stream = await navigator.mediaDevices.getUserMedia({ video: { facingMode: 'environment' } });
+        const track = stream.getTracks()[0]!;
+        if (signal.aborted) return track.stop();
+        signal.addEventListener('abort', () => track.stop());
+        track.onended = () => session.abort();
+        // People expect a mirror from a camera that faces them.
+        this.video.style.scale = track.getSettings().facingMode === 'environment' ? '' : '-1 1';
+        this.video.srcObject = stream;
+        place.append(this.video);
+        await this.video.play();
+        if (!signal.aborted) use(signal);
+      } catch {
+        if (signal.aborted) return;
+        session.abort();
+        this.onError(new FedbusError('camera', 'the camera is not available', 'Allow it for this page, or upload.'));
+      }
+    };
+    const node = button('Camera', toggle, 'camera');
+    // Only secure pages may use a camera. A phone offers its own when the visitor uploads.
+    return Object.assign(node, { ariaPressed: 'false', hidden: !navigator.mediaDevices });
+  }
+
+  /** Return a button that takes one picture for a click, and more while it is held. */
+  shutter(onPicture: (picture: Blob) => void, closed: AbortSignal): HTMLElement {
+    let timer: number | undefined;
+    const release = (): void => clearInterval(timer);
+    const take = (): void => {
+      const canvas = h('canvas', '', { width: this.video.videoWidth, height: this.video.videoHeight });
+      canvas.getContext('2d')!.drawImage(this.video, 0, 0);
+      canvas.toBlob((picture) => picture && onPicture(picture), 'image/jpeg');
+    };
+    closed.addEventListener('abort', release);
+    const node = button('Take a picture, or hold for more', take, 'primary');
+    node.onpointerdown = (event) => (release(), event.button || (timer = window.setInterval(take, BURST_MS)));
+    node.onpointerup = node.onpointerleave = node.onpointercancel = release;
+    node.oncontextmenu = () => false;
+    return node;
+  }
+}
+
+/** Return a button that asks for pictures. The visitor can also drop them on `area`. */
+export function upload(area: HTMLElement, multiple: boolean, onFiles: (files: File[]) => void): HTMLElement {
+  const input = h('input', '', { type: 'file', accept: 'image/*', multiple });
+  input.onchange = () => (onFiles([...input.files!]), (input.value = ''));
+  area.ondragover = () => (area.part.add('dropping'), false);
+  area.ondragleave = () => area.part.remove('dropping');
+  area.ondrop = (event) => (area.part.remove('dropping'), onFiles([...event.dataTransfer!.files]), false);
+  return button('Upload', () => input.click(), 'upload');
+}
+
+/** Return the centre of a picture on a canvas, which a Content-Security-Policy cannot block. Null if it is unreadable. */
+export async function thumbnail(picture: Blob): Promise<HTMLCanvasElement | null> {
+  const bitmap = await createImageBitmap(picture).catch(() => null);
+  if (bitmap === null) return null;
+  const { width, height } = bitmap;
+  const side = Math.min(width, height);
+  const canvas = h('canvas', 'picture', { width: THUMBNAIL, height: THUMBNAIL });
+  const context = Object.assign(canvas.getContext('2d')!, { imageSmoothingQuality: 'high' });
+  context.drawImage(bitmap, (width - side) / 2, (height - side) / 2, side, side, 0, 0, THUMBNAIL, THUMBNAIL);
+  bitmap.close();
+  return canvas;
+}
+
+export function unreadable([first, ...others]: readonly Blob[]): FedbusError {
+  const more = others.length > 0 ? ` and ${counted(others.length, 'other file')}` : '';
+  return new FedbusError('examples', `this browser cannot read “${(first as File).name}”${more}`, 'Use JPEG or PNG.');
+}
+
+/** Return the example in a line. Throws FedbusError, which names the line by `where`, if the model cannot take it. */
+export function parseLine(line: string, { input, shape }: About, where: string): Example {
+  if (input === 'texts') return line;
+  const values = line.split(',').map((value) => Number(value.trim() || NaN));
+  if (values.length === shape[0] && values.every(Number.isFinite)) return values;
+  throw new FedbusError('examples', `${where} must have ${counted(shape[0]!, 'number')}`, 'Put commas between them.');
+}
+
+export const group = (name: string, part: string): HTMLElement =>
+  h('div', `card ${part}`, { role: 'group', ariaLabel: name }, h('strong', 'name', {}, name));
+
+/** The card with the examples of one class. */
+export interface ClassCard {
+  readonly name: string;
+  readonly node: HTMLElement;
+  count(): number;
+  /** Throws FedbusError for a line that the model cannot take. */
+  examples(about: About): Example[];
+}
+
+/** Return the card of a class. `onChange` receives the error if some of the visitor's files were unreadable. */
+export function classCard(
+  name: string,
+  input: About['input'],
+  camera: Camera,
+  onChange: (error?: FedbusError) => void,
+): ClassCard {
+  const node = group(name, 'class');
+  if (input !== 'images') {
+    const placeholder = `One example per line${input === 'vectors' ? ', as numbers with commas' : ''}`;
+    const field = h('textarea', 'field', { rows: 5, placeholder, ariaLabel: `Examples of ${name}` });
+    field.oninput = () => onChange();
+    node.append(field);
+    const lines = (): string[] => field.value.split('\n').map((line) => line.trim());
+    const examples = (about: About): Example[] =>
+      lines().flatMap((line, at) => (line ? [parseLine(line, about, `line ${at + 1} of “${name}”`)] : []));
+    return { name, node, examples, count: () => lines().filter(Boolean).length };
+  }
+
+  const pictures = new Map<Element, Blob>();
+  const list = h('div', 'pictures');
+  const add = async (files: readonly Blob[]): Promise<void> => {
+    const failed = [];
+    // One decoded photo can take 200 MB, so they take turns.
+    for (const file of files) {
+      const canvas = await thumbnail(file);
+      if (canvas === null) {
+        failed.push(file);
+        continue;
+      }
+      const title = `Remove ${file instanceof File ? file.name : 'this picture'}`;
+      const item = h('button', 'thumbnail', { title }, canvas);
+      item.onclick = () => {
+        ((item.nextSibling ?? item.previousSibling ?? chooser) as HTMLElement).focus();
+        pictures.delete(item);
+        item.remove();
+        onChange();
+      };
+      pictures.set(item, file);
+      list.prepend(item);
+      onChange();
+    }
+    if (failed.length > 0) onChange(unreadable(failed));
+  };
+  const chooser = upload(node, true, add);
+  const preview = h('div', 'preview');
+  const opener = camera.button(preview, (closed) => preview.append(camera.shutter((one) => add([one]), closed)));
+  node.append(h('div', 'buttons', {}, chooser, opener), preview, list);
+  return { name, node, examples: () => [...pictures.values()], count: () => pictures.size };
+}

@@ -1,0 +1,228 @@
+/** The view in which a visitor gives examples of each class, trains a model on them, tests it and saves it. */
+import { type About, type Device, type Example, FedbusError, Model, type Prediction } from '../client';
+import { Camera, classCard, type ClassCard, group, parseLine, thumbnail, unreadable, upload } from './inputs';
+import type { ModelState } from './state';
+import { asProblem, button, h, type Host, problemView, say } from './view';
+
+/** With more classes than these, a model needs the attribute `classes` to learn. It can still be tested. */
+const MAX_OWN_CLASSES = 10;
+const BATCH_SIZE = 8;
+/** By default, training has about this many steps, because few examples need more epochs than many. */
+const STEPS = 200;
+const MIN_EPOCHS = 10;
+/** Milliseconds between two tests of the camera's picture. */
+const LIVE_MS = 200;
+
+type Outline = Pick<About, 'input' | 'classes'>;
+
+/** Return what the model takes without loading an engine. Null if only `Model.load` can tell, as for a ZIP file. */
+async function outlineOf(address: string, signal: AbortSignal): Promise<Outline | null> {
+  try {
+    const url = new URL(address, document.baseURI);
+    if (/\.zip$/i.test(url.pathname)) return null;
+    url.pathname = url.pathname.replace(/(\/manifest\.json|\/*)$/, '/manifest.json');
+    const { model, base } = await (await fetch(url, { signal })).json();
+    const input = 'values' in model ? 'vectors' : 'tokens' in model ? 'texts' : 'images';
+    return { input, classes: model.quantity ? [] : model.classes.slice(0, base?.used_classes ?? undefined) };
+  } catch {
+    // `Model.load` says what is wrong.
+    return null;
+  }
+}
+
+export function teaching({ box, attribute, report, signal }: Host<ModelState>): void {
+  const address = attribute('model') ?? '';
+  const named = attribute('classes')
+    ?.split(/\s*,\s*/)
+    .filter(Boolean);
+  let state: ModelState = { phase: 'idle', examples: {}, share: 0, loss: null, predictions: [], error: null };
+  let cards: ClassCard[] | null = null;
+  let loading: Promise<{ model: Model; initial: Blob }> | null = null;
+  let training: AbortController | null = null;
+  /** The visitor's examples have changed since the training began. */
+  let isStale = false;
+  /** Returns the example of the latest test, which is repeated after each training. */
+  let tested: ((about: About) => Example) | null = null;
+
+  const fail = (error: unknown): void => set({ error: asProblem(error) });
+  const camera = new Camera(signal, fail);
+  const status = h('p', 'status', { role: 'status' });
+  const progress = h('progress', 'progress', { ariaLabel: 'Progress' });
+  const figures = h('small', 'figures');
+  const main = button(
+    '',
+    () => (training ? training.abort() : (cards?.length ? train() : load()).catch(fail)),
+    'primary',
+  );
+  const saver = button('Save the model', () => save().catch(fail));
+  const bars = h('div', 'predictions');
+  const [problem, showProblem] = problemView();
+  const title = h('strong', 'title', {}, 'Teach a model');
+  box.append(title, status, progress, figures, problem, h('div', 'buttons', {}, main, saver));
+
+  function set(changes: Partial<ModelState>): void {
+    const examples = Object.fromEntries((cards ?? []).map((card) => [card.name, card.count()]));
+    state = Object.freeze({ ...state, ...changes, examples });
+    const { phase, share, loss, error } = state;
+    for (const { node, name } of cards ?? []) (node.firstChild as HTMLElement).dataset.count = `${examples[name]}`;
+    const canLearn = !!cards?.length;
+    const invitation = canLearn ? 'Give 10 or more examples of each class. They stay on your device.' : '';
+    const result = isStale ? 'The examples have changed. Train again to use them.' : 'Trained. Now test the model.';
+    const sentences = { loading: 'Loading the model…', training: 'Training…', trained: result, failed: '' };
+    say(status, phase === 'idle' || phase === 'ready' ? invitation : sentences[phase]);
+    say(main, training ? 'Cancel' : canLearn ? 'Train' : cards ? '' : 'Load the model');
+    say(figures, loss === null ? '' : `Loss ${loss.toFixed(3)} (lower is better)`);
+    progress.hidden = phase !== 'loading' && phase !== 'training';
+    progress.value = share;
+    saver.hidden = phase !== 'trained';
+    showProblem(error);
+    report(state);
+  }
+
+  function load(): Promise<{ model: Model; initial: Blob }> {
+    const open = async (): Promise<{ model: Model; initial: Blob }> => {
+      set({ phase: 'loading', share: 0, error: null });
+      const model = await Model.load(address, {
+        ...(named && { classes: named }),
+        device: (attribute('device') ?? 'auto') as Device,
+        signal,
+        onProgress: ({ loaded, total }) => set({ share: loaded / total || 0 }),
+      });
+      signal.addEventListener('abort', () => model.close());
+      const initial = await model.save();
+      build(model.about);
+      set({ phase: 'ready' });
+      return { model, initial };
+    };
+    return (loading ??= open().catch((error: unknown) => {
+      loading = null;
+      set({ phase: 'failed' });
+      throw error;
+    }));
+  }
+
+  function onExamples(error: FedbusError | null = null): void {
+    isStale = true;
+    if (state.phase === 'idle') load().catch(fail);
+    set(error || state.phase !== 'failed' ? { error } : {});
+  }
+
+  async function train(): Promise<void> {
+    const lacking = cards!.filter((card) => card.count() > 0).length < 2;
+    if (lacking) throw new FedbusError('examples', 'the model needs examples of at least two classes', 'Add some.');
+    camera.close();
+    const cancelled = (training = new AbortController()).signal;
+    set({ error: null });
+    try {
+      const { model, initial } = await load();
+      const examples = cards!.map((card) => card.examples(model.about));
+      const labels = examples.flatMap((ofClass, at) => ofClass.map(() => at));
+      cancelled.throwIfAborted();
+      isStale = false;
+      set({ phase: 'training', share: 0, loss: null, predictions: [] });
+      bars.replaceChildren();
+      // Otherwise the model would remember examples that the visitor has removed.
+      await model.restore(initial);
+      const epochs = Math.max(MIN_EPOCHS, Math.round(STEPS / Math.ceil(labels.length / BATCH_SIZE)));
+      const rate = attribute('learning-rate');
+      await model.fit(examples.flat(), labels, {
+        epochs: Number(attribute('epochs') ?? epochs),
+        ...(rate && { learningRate: Number(rate) }),
+        batchSize: BATCH_SIZE,
+        signal: cancelled,
+        onStep: ({ step, steps }) => set({ share: step / steps }),
+        onEpoch: ({ loss }) => set({ loss }),
+      });
+    } catch (error) {
+      if (!cancelled.aborted) {
+        if (state.phase === 'training') set({ phase: 'ready', loss: null });
+        throw error;
+      }
+    } finally {
+      training = null;
+      // After a cancellation, the model keeps what it has learned.
+      set(state.phase === 'training' ? { phase: state.share > 0 ? 'trained' : 'ready' } : {});
+    }
+    if (tested && state.phase === 'trained') await test(tested);
+  }
+
+  async function test(example: (about: About) => Example): Promise<void> {
+    const { model } = await load();
+    const [predictions = []] = await model.predict([example(model.about)]);
+    // Bars that keep their places are easier to follow.
+    const place = ({ label }: Prediction): number => cards!.findIndex(({ name }) => name === label);
+    const rows = [...predictions].sort((a, b) => place(a) - place(b)).map((one) => bar(one, one === predictions[0]));
+    const isNew = named && state.phase !== 'trained';
+    bars.replaceChildren(...rows, isNew ? h('small', '', {}, 'The model has not learned from your examples yet.') : '');
+    set({ predictions });
+  }
+
+  async function save(): Promise<void> {
+    const href = URL.createObjectURL(await (await load()).model.export());
+    h('a', '', { href, download: 'model.zip' }).click();
+    // The browser may first ask the visitor where to put the file.
+    setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  }
+
+  function testCard(input: About['input']): HTMLElement {
+    const node = group('Test', 'test');
+    const testOnce = (example: (about: About) => Example): void => {
+      bars.ariaLive = 'polite';
+      set({ error: null });
+      test((tested = example)).catch(fail);
+    };
+    if (input !== 'images') {
+      const placeholder = input === 'texts' ? 'A text' : 'Numbers with commas';
+      const field = h('input', 'field', { placeholder, ariaLabel: 'Example to test', required: true });
+      const onsubmit = (): boolean => {
+        const line = field.value;
+        testOnce((about) => parseLine(line, about, 'the example'));
+        return false;
+      };
+      node.append(h('form', 'buttons', { onsubmit }, field, h('button', 'button', {}, 'Test')), bars);
+      return node;
+    }
+    const preview = h('div', 'preview');
+    const testFile = async ([file]: File[]): Promise<void> => {
+      if (!file) return;
+      const canvas = await thumbnail(file);
+      if (!canvas) return fail(unreadable([file]));
+      camera.close();
+      preview.replaceChildren(canvas);
+      testOnce(() => file);
+    };
+    const testLive = async (closed: AbortSignal): Promise<void> => {
+      tested = bars.ariaLive = null;
+      while (!closed.aborted) {
+        await test(() => camera.video).catch((error) => closed.aborted || (camera.close(), fail(error)));
+        await new Promise((resolve) => setTimeout(resolve, LIVE_MS));
+      }
+    };
+    const buttons = h('div', 'buttons', {}, upload(node, false, testFile), camera.button(preview, testLive));
+    node.append(buttons, h('div', 'result', {}, preview, bars));
+    return node;
+  }
+
+  function build({ input, classes }: Outline): void {
+    if (cards) return;
+    const names = named ?? (classes.length > MAX_OWN_CLASSES ? [] : classes);
+    cards = names.map((name) => classCard(name, input, camera, onExamples));
+    if (names.length === 0) say(title, 'Test a model');
+    title.after(h('div', 'classes', {}, ...cards.map(({ node }) => node)));
+    box.append(testCard(input));
+  }
+
+  box.hidden = true;
+  void outlineOf(address, signal).then((outline) => {
+    if (outline) build(outline);
+    box.hidden = false;
+    set({});
+  });
+}
+
+function bar({ label, score, value }: Prediction, isBest: boolean): Node {
+  if (value !== undefined) return h('strong', 'value', {}, `Estimate: ${Number(value.toPrecision(4))}`);
+  const meter = h('progress', 'progress', { value: score, ariaHidden: 'true' });
+  const cells = [h('span', '', {}, label), meter, h('span', '', {}, `${Math.round(100 * score)}%`)];
+  return h('div', `prediction ${isBest ? 'best' : ''}`, {}, ...cells);
+}
