@@ -11,6 +11,7 @@ const BUNDLES = {
   'client.js': 'package/client.ts',
   'client-element.js': 'package/element.ts',
   'client-run.js': 'package/visit.ts',
+  'client-sw.js': 'package/service_worker.ts',
   'client-worker.js': 'package/worker/main.ts',
 };
 
@@ -35,7 +36,8 @@ async function bundle(fileName: string, source: string, outDir: string): Promise
       outDir,
       emptyOutDir: false,
       reportCompressedSize: false,
-      lib: { entry, formats: ['es'], fileName: () => fileName },
+      // `importScripts` needs a classic script, whose names must not collide with those of the site's service worker.
+      lib: { entry, formats: [fileName === 'client-sw.js' ? 'iife' : 'es'], name: 'fedbus', fileName: () => fileName },
       rolldownOptions: {
         output: { codeSplitting: false, minify: true, comments: false },
         makeAbsoluteExternalsRelative: false,

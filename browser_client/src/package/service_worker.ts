@@ -1,0 +1,83 @@
+/**
+ * The service worker `client-sw.js`, which a site copies or loads with `importScripts`. It asks the network first, and
+ * keeps the page, the package and the engine for offline use. Registered as `…?isolate`, it also adds the headers for
+ * cross-origin isolation, which several threads need.
+ */
+
+/** The members of a service worker that are used. TypeScript's own types for it exclude those of a page. */
+interface WorkerEvent {
+  readonly request: Request;
+  respondWith(response: Promise<Response>): void;
+  waitUntil(work: Promise<unknown>): void;
+}
+declare const self: {
+  readonly location: URL;
+  readonly clients: { claim(): Promise<void> };
+  skipWaiting(): Promise<void>;
+  addEventListener(type: 'install' | 'activate' | 'fetch', listener: (event: WorkerEvent) => void): void;
+};
+
+const CACHE_NAME = 'fedbus-pages';
+/** Limits of the cache. Both engines together have 44 MB. */
+const MAX_BYTES = 100_000_000;
+const MAX_FILES = 200;
+const SIZE_HEADER = 'fedbus-bytes';
+const PAGE_PARTS = ['document', 'iframe', 'script', 'worker', 'style', 'font', 'image'];
+/** What the package fetches and does not keep itself. The other files of a model are in its own cache. */
+const FETCHED = /\.(wasm|mjs|zip)$|\/manifest\.json$/;
+/** With `credentialless`, a page can still show images of other sites. Browsers that lack it use one thread. */
+const ISOLATION = { 'Cross-Origin-Opener-Policy': 'same-origin', 'Cross-Origin-Embedder-Policy': 'credentialless' };
+const isolates = new URLSearchParams(self.location.search).has('isolate');
+
+self.addEventListener('install', () => void self.skipWaiting());
+self.addEventListener('activate', (event) => event.waitUntil(self.clients.claim()));
+self.addEventListener('fetch', (event) => {
+  const { destination, method, headers, url } = event.request;
+  const { pathname, searchParams, protocol } = new URL(url);
+  const isPublic = method === 'GET' && !headers.has('authorization') && !searchParams.has('token');
+  const isNeeded = PAGE_PARTS.includes(destination) || FETCHED.test(pathname);
+  const isKept = isPublic && isNeeded && protocol.startsWith('http') && !headers.has('range');
+  const isIsolated = isolates && ['document', 'iframe', 'worker'].includes(destination);
+  if (!isKept && !isIsolated) return;
+  const response = isKept ? networkFirst(event) : fetch(event.request);
+  event.respondWith(isIsolated ? response.then((found) => withHeaders(found, ISOLATION)) : response);
+});
+
+async function networkFirst(event: WorkerEvent): Promise<Response> {
+  // The fragment can contain a token.
+  const url = event.request.url.split('#')[0]!;
+  const response = await fetch(event.request).catch(() => null);
+  if (response === null || response.status >= 500) {
+    return (await caches.match(url, { cacheName: CACHE_NAME, ignoreVary: true })) ?? response ?? Response.error();
+  }
+  if (response.status === 200 && !response.headers.get('cache-control')?.includes('no-store')) {
+    // A full disk must not break the page.
+    event.waitUntil(keep(url, response.clone()).catch(() => undefined));
+  }
+  return response;
+}
+
+/** Store a response, and remove those that were not loaded for the longest time until the limits hold. */
+async function keep(url: string, response: Response): Promise<void> {
+  if (Number(response.headers.get('content-length')) > MAX_BYTES) return response.body?.cancel();
+  const body = await response.blob();
+  if (body.size > MAX_BYTES) return;
+  const cache = await caches.open(CACHE_NAME);
+  await cache.put(url, withHeaders(response, { [SIZE_HEADER]: String(body.size) }, body));
+  let bytes = 0;
+  for (const [newer, key] of [...(await cache.keys())].reverse().entries()) {
+    bytes += Number((await cache.match(key))?.headers.get(SIZE_HEADER) ?? 0);
+    if (bytes > MAX_BYTES || newer >= MAX_FILES) await cache.delete(key);
+  }
+}
+
+/** Return the response with those of the headers that it lacks. */
+function withHeaders(response: Response, more: object, body: BodyInit | null = response.body): Response {
+  // A script can neither read nor copy a redirect or an error.
+  if (response.status === 0) return response;
+  const headers = new Headers(response.headers);
+  for (const [name, value] of Object.entries(more)) if (!headers.has(name)) headers.set(name, value);
+  return new Response(body, { status: response.status, statusText: response.statusText, headers });
+}
+
+export {};
