@@ -1,53 +1,24 @@
 /** The gateway's HTTP API: the token's role, the lists of runs and clients, and operator commands. */
 import { authorizedFetch } from '../objects/requests';
-import {
-  type Check,
-  type Checked,
-  CheckError,
-  flag,
-  integer,
-  list,
-  literal,
-  optional,
-  parseJson,
-  record,
-  text,
-} from '../schemas/checks';
-import { ROLES } from '../schemas/generated/constants';
+import { type Check, type Checked, integer, list, record, text } from '../schemas/checks';
 import { RunLine } from '../schemas/generated/gateway';
+import { isOpen, Me, readAnswer } from './answers';
+
+export { GatewayError, type Me } from './answers';
 
 /** Milliseconds until a query fails, so that the page soon shows that the gateway does not respond. */
 const QUERY_TIMEOUT_MS = 5_000;
 /** Milliseconds until a command fails. Starting a run takes long if the gateway has to store the run's data first. */
 const COMMAND_TIMEOUT_MS = 120_000;
-
-/**
- * The role of the token, and the only run that it opens, if any. `steers` is true if administrators may start and end
- * runs through this gateway.
- */
-const me = record({ role: literal(...ROLES), run: optional(text()), steers: flag });
-export type Me = Checked<typeof me>;
-
-const OPEN: readonly RunLine['status'][] = ['waiting', 'labelling', 'running'];
+/** Replaces a proxy's page of HTML for status 413, which the gateway never sends. */
+const TOO_LARGE = 'The proxy refuses requests of this size. Its operator must allow 4 MiB (docs/deployment.md).';
 
 /** Return the names of the unfinished runs, oldest first. */
-export const openRuns = (lines: readonly RunLine[]): readonly string[] =>
-  lines.filter(({ status }) => OPEN.includes(status)).map(({ run }) => run);
+export const openRuns = (lines: readonly RunLine[]): readonly string[] => lines.filter(isOpen).map(({ run }) => run);
 
 /** A connected client. `leases` is the number of unfinished tasks that it holds. */
 const clientLine = record({ client: text(), engine: text(), leases: integer(0) });
 export type ClientLine = Checked<typeof clientLine>;
-
-/** A failed request. `code` is the gateway's error code, or `unreachable` if there was no response. */
-export class GatewayError extends Error {
-  override readonly name = 'GatewayError';
-  constructor(
-    readonly code: string,
-    message: string,
-  ) {
-    super(message);
-  }
-}
 
 /** Error codes for denied access. Do not retry: after many wrong tokens, the gateway may reject valid ones, too. */
 export const REFUSED = ['token', 'role', 'too_many_failures'];
@@ -61,12 +32,11 @@ export class GatewayApi {
   constructor(
     readonly base: string,
     readonly token: string,
-    private readonly queryMs = QUERY_TIMEOUT_MS,
   ) {
     this.fetchFrom = authorizedFetch(token);
   }
 
-  me = (): Promise<Me> => this.#request('me', me);
+  me = (): Promise<Me> => this.#request('me', Me);
   runs = (): Promise<readonly RunLine[]> => this.#request('runs', list(RunLine));
   clients = (): Promise<readonly ClientLine[]> => this.#request('clients', list(clientLine));
 
@@ -87,42 +57,15 @@ export class GatewayApi {
     return this.#request(path, check, { method: 'POST', body, headers }, COMMAND_TIMEOUT_MS);
   }
 
-  async #request<T>(path: string, check: Check<T>, init: RequestInit = {}, timeoutMs = this.queryMs): Promise<T> {
-    let response: Response;
-    let body: string;
-    try {
-      response = await this.fetchFrom(new URL(path, this.base), { ...init, signal: AbortSignal.timeout(timeoutMs) });
-      body = await response.text();
-    } catch (error) {
-      const isTimeout = error instanceof DOMException && error.name === 'TimeoutError';
-      throw new GatewayError(
-        'unreachable',
-        isTimeout ? 'The gateway does not answer.' : 'The gateway cannot be reached.',
-      );
-    }
-    const date = response.headers.get('date');
-    // The header lacks fractions of a second, which are half a second on average.
-    if (date !== null) this.ahead = Date.parse(date) + 500 - Date.now();
-    if (!response.ok) throw errorOf(response.status, body);
-    try {
-      return parseJson(body, check, path);
-    } catch (error) {
-      if (!(error instanceof CheckError)) throw error;
-      throw new GatewayError('answer', `The gateway sent an invalid response (${error.message}). Reload the page.`);
-    }
+  #request<T>(path: string, check: Check<T>, init: RequestInit = {}, timeoutMs = QUERY_TIMEOUT_MS): Promise<T> {
+    const request = async (): Promise<Response> => {
+      const signal = AbortSignal.timeout(timeoutMs);
+      const response = await this.fetchFrom(new URL(path, this.base), { ...init, signal });
+      const date = response.headers.get('date');
+      // The header lacks fractions of a second, which are half a second on average.
+      if (date !== null) this.ahead = Date.parse(date) + 500 - Date.now();
+      return response.status === 413 ? new Response(TOO_LARGE, { status: 413 }) : response;
+    };
+    return readAnswer(request, check, path);
   }
-}
-
-/** Parse an error response. Its text ends with the error code in brackets. */
-function errorOf(status: number, body: string): GatewayError {
-  // The gateway never sends these statuses. They come from a proxy, with a page of HTML.
-  if (status === 502 || status === 504) return new GatewayError('unreachable', 'The proxy cannot reach the gateway.');
-  if (status === 413) {
-    const message = 'The proxy refuses requests of this size. Its operator must allow 4 MiB (docs/deployment.md).';
-    return new GatewayError('status_413', message);
-  }
-  const match = /^(.*?)\s*\[([a-z_]+)\]\s*$/s.exec(body);
-  return match === null
-    ? new GatewayError(`status_${status}`, body.trim() || `status ${status}`)
-    : new GatewayError(match[2]!, match[1]!);
 }

@@ -58,8 +58,9 @@ export function makeWorker(name: 'model' | 'trainer' | 'ticker'): Worker {
   return new Worker(importers.get(url) ?? url, { type: 'module', name });
 }
 
-/** Return the error for a worker that did not load. Browsers do not say why. */
-export const workerMissing = (): FedbusError => new FedbusError('files', `${fileUrls()[WORKER]} did not load`);
+/** Return the error for a script that did not load. Browsers do not say why. */
+export const fileMissing = (file: string): FedbusError => new FedbusError('files', `${file} did not load`);
+export const workerMissing = (): FedbusError => fileMissing(fileUrls()[WORKER]!);
 
 /** Return the absolute form of an address. Throws FedbusError if it is none, or if the browser would block it. */
 export function reachableUrl(address: string | URL): URL {

@@ -1,17 +1,26 @@
 /** Asks a gateway what it offers this page, and turns the answer into words and demands. It sends nothing else. */
-import { GatewayApi, GatewayError, openRuns } from '../gateway/api';
+import { type GatewayError, isOpen, Me, readAnswer } from '../gateway/answers';
+import { authorizedFetch } from '../objects/requests';
 import { type Offer as RunOffer, offerOf, readStatement } from '../privacy/offer';
 import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';
 import { explain } from '../privacy/wording';
-import { list, named, optional, record, text, withDefault } from '../schemas/checks';
+import { type Check, type Checked, list, named, optional, record, text, withDefault } from '../schemas/checks';
 import { PROTOCOL_VERSION, STEP } from '../schemas/generated/constants';
-import { ClientInfo, type RunLine } from '../schemas/generated/gateway';
-import { Ref } from '../schemas/generated/protocol';
+import { ClientInfo } from '../schemas/generated/gateway';
+import { Ref, SignedStatement } from '../schemas/generated/protocol';
 import type { Offer } from './api';
 import { FedbusError } from './errors';
 
 /** Milliseconds for a request. The browser may first ask the visitor for access to the local network. */
 const TIMEOUT_MS = 30_000;
+/** The fields of a run in the gateway's list that a client needs. */
+const RunLine = record({
+  run: text(),
+  status: text(),
+  helpers: optional(named(optional(SignedStatement))),
+  artifacts: optional(Ref),
+});
+type RunLine = Checked<typeof RunLine>;
 /** The part of a manifest that gives the size of the download. */
 const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
 
@@ -25,28 +34,30 @@ export interface Survey {
   readonly isOver: boolean;
 }
 
-/** What the visitor agrees to. With `terms`, their own examples may be used in a run. */
+/** What the visitor agrees to. */
 export interface Agreement {
   readonly offer: Offer;
   readonly policy: Policy;
-  readonly terms: Terms | null;
+  /** The visitor's own examples, if the offer mentions them: what they are, and the run and terms that may use them. */
+  readonly own: (OwnKind & { readonly terms: Terms | null }) | null;
+}
+
+export interface OwnKind {
+  readonly run: string;
+  /** Such as `images`. */
+  readonly noun: string;
 }
 
 export class Gateway {
-  readonly #api: GatewayApi;
-
   constructor(
     readonly url: string,
     readonly token: string,
-  ) {
-    this.#api = new GatewayApi(url, token, TIMEOUT_MS);
-  }
+  ) {}
 
   /** Return the state of the gateway. Throws FedbusError if this page cannot train for it. */
   async survey(): Promise<Survey> {
-    const info = await new GatewayApi(this.url, '', TIMEOUT_MS)
-      .get('client.json', ClientInfo)
-      .catch((error: GatewayError) => this.#explainSilence(error));
+    // Whatever answers at a wrong address does not get the token.
+    const info = await this.#get('client.json', ClientInfo, '').catch((error) => this.#explainSilence(error));
     if (!info.protocols.includes(PROTOCOL_VERSION)) {
       throw new FedbusError('version', `this package does not speak the protocol of fedbus ${info.version}`);
     }
@@ -54,15 +65,14 @@ export class Gateway {
       const hint = `Its operator allows it with FEDBUS_GATEWAY_ORIGINS=${origin}.`;
       throw new FedbusError('origin_refused', `the gateway does not accept pages of ${origin}`, hint);
     }
-    const { role, run } = await this.#api.me().catch(rethrow);
+    const { role, run } = await this.#get('me', Me);
     if (role === 'watch') throw new FedbusError('role', 'this token may watch, but not train');
     return { info, isForOneRun: run !== null, ...(await this.runs(run !== null)) };
   }
 
   async runs(isForOneRun: boolean): Promise<Pick<Survey, 'open' | 'isOver'>> {
-    const lines = await this.#api.runs().catch(rethrow);
-    const names = openRuns(lines);
-    const open = lines.filter(({ run }) => names.includes(run));
+    const lines = await this.#get('runs', list(RunLine));
+    const open = lines.filter(isOpen);
     return { open, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
   }
 
@@ -73,7 +83,7 @@ export class Gateway {
    * The statements of helpers are not verified here, because that needs more code than a page should load before
    * consent. The worker verifies those of each task, and refuses any that are weaker than the agreement.
    */
-  async agreement(open: readonly RunLine[], own: { run: string; noun: string } | null): Promise<Agreement | null> {
+  async agreement(open: readonly RunLine[], own: OwnKind | null): Promise<Agreement | null> {
     const offers = open.map((line) => offerOf(line, readStatement));
     if (offers.some(({ state }) => state === 'awaiting')) return null;
     const terms = offers.map((offer, at) => termsOrThrow(offer, open[at]!.run, open[at]!.run === own?.run));
@@ -88,13 +98,14 @@ export class Gateway {
     const runs = open.map(({ run }) => run);
     const text = [intro, ...all('summary'), downloads].join(' ');
     const offer = { gateway: this.url, runs, downloads, sends, unprotected: all('unprotected'), text };
-    return { offer, policy, terms: terms[runs.indexOf(own?.run ?? '')] ?? null };
+    const ownTerms = terms[runs.indexOf(own?.run ?? '')];
+    return { offer, policy, own: ownTerms === undefined ? null : { run: own!.run, noun: own!.noun, terms: ownTerms } };
   }
 
   async #downloads(open: readonly RunLine[]): Promise<string> {
     const sizes = open.map(async ({ artifacts, run }) => {
       if (artifacts === null) return 0;
-      const { files, engines } = await this.#api.get(`objects/${artifacts.sha256}`, ManifestFiles).catch(rethrow);
+      const { files, engines } = await this.#get(`objects/${artifacts.sha256}`, ManifestFiles);
       if (engines[STEP] === undefined && open.length === 1) {
         const hint = 'Its operator must build the artifacts again.';
         throw new FedbusError('engine_unavailable', `only the gateway's own page can train the model of ${run}`, hint);
@@ -106,7 +117,14 @@ export class Gateway {
     return `It downloads a training engine (4 to 11 MB), the model${size}, and the examples of each task.`;
   }
 
-  async #explainSilence({ code, message }: GatewayError): Promise<never> {
+  #get<T>(path: string, check: Check<T>, token = this.token): Promise<T> {
+    const request = () => authorizedFetch(token)(this.url + path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    return readAnswer(request, check, path).catch(({ code, message }: GatewayError) => {
+      throw new FedbusError(code, message);
+    });
+  }
+
+  async #explainSilence({ code, message }: FedbusError): Promise<never> {
     const name = 'local-network-access' as PermissionName;
     const permission = await navigator.permissions?.query({ name }).catch(() => null);
     if (code === 'unreachable' && permission?.state === 'denied') {
@@ -115,10 +133,6 @@ export class Gateway {
     if (code === 'host') throw new FedbusError(code, message, 'Or give the IP address of the gateway.');
     throw new FedbusError('unreachable', `no gateway that serves client.js answers at ${this.url}`);
   }
-}
-
-function rethrow(error: unknown): never {
-  throw error instanceof GatewayError ? new FedbusError(error.code, error.message) : error;
 }
 
 function termsOrThrow(offer: RunOffer, run: string, isOwn: boolean): Terms | null {

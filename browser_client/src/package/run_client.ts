@@ -5,13 +5,15 @@ import { gatewayBase } from '../tab/settings';
 import type { ClientOptions, Examples, Labels, Phase, StateWith } from './api';
 import { labelled, WorkerCalls } from './calls';
 import { watchPolicy } from './content_policy';
-import { engineSettings, makeWorker, reachableUrl, workerMissing } from './env';
+import { engineSettings, fileMissing, makeWorker, reachableUrl } from './env';
 import { FedbusError } from './errors';
-import { type Agreement, Gateway } from './offer';
+import { type Agreement, Gateway, type OwnKind } from './offer';
 import type { Visit, VisitState } from './visit';
 import type { Converted } from './worker/messages';
 
 export type ClientState = StateWith<FedbusError>;
+
+type Own = Converted & OwnKind;
 
 const IDLE: ClientState = {
   phase: 'idle',
@@ -35,10 +37,10 @@ export class Client {
   /** Lasts from `start` to `stop` or a failure. */
   #session: AbortController | null = null;
   #tab: Visit | null = null;
-  #own: (Converted & { readonly run: string }) | null = null;
+  #own: Own | null = null;
   #conversions: Promise<unknown> = Promise.resolve();
-  /** The latest agreement of the visitor, and the type of their own examples that it covers. */
-  #agreed: (Agreement & { readonly noun: string | undefined }) | null = null;
+  /** The latest agreement of the visitor. */
+  #agreed: Agreement | null = null;
 
   constructor(gateway: string | URL, options: ClientOptions) {
     if (typeof options?.consent !== 'function') {
@@ -88,7 +90,7 @@ export class Client {
 
   /**
    * Train on the visitor's own examples once in each round of the open run. They stay in the browser; the update is sent.
-   * A visitor who has agreed to less is asked again. Empty lists end this.
+   * A visitor who has agreed to less is asked again. Empty lists end this, and abandon the task in training.
    */
   async use(examples: Examples, labels: Labels): Promise<void> {
     const { renamed } = engineSettings();
@@ -103,6 +105,8 @@ export class Client {
         const calls = new WorkerCalls([url, ...Object.values(renamed!)]);
         const converted = calls.call('convert', { ...sent, url, token, artifacts: line.artifacts });
         own = { ...(await converted.finally(() => calls.close())), run: line.run };
+        // This throws if the run is too weak for own examples.
+        await gateway.agreement([line], own);
       }
       this.#replaceOwn(own);
     });
@@ -110,18 +114,22 @@ export class Client {
     return done;
   }
 
-  #replaceOwn(own: (Converted & { readonly run: string }) | null): void {
-    const isCovered = own === null || (own.noun === this.#own?.noun && own.run === this.#own.run);
+  #replaceOwn(own: Own | null): void {
+    const isSameKind = own?.noun === this.#own?.noun && own?.run === this.#own?.run;
     this.#own = own;
-    if (isCovered) return this.#tab?.trainOn(own && { ...own, terms: this.#agreed!.terms });
-    // Before that, the session looks at the examples itself.
+    // Until it connects, the session looks at the examples itself.
     if (this.#tab === null) return;
+    if (isSameKind) return this.#tab.apply(this.#agreed!, own);
     const wasRunning = this.#tab.view.running;
     this.#end('paused');
     if (wasRunning) this.start();
   }
 
   #gateway(): Gateway {
+    // A browser would take a bare host name for a path of this site.
+    if (!/^((http|ws)s?:\/\/|[./])/i.test(String(this.#address))) {
+      throw new FedbusError('options', `the gateway's address "${this.#address}" must begin with https:// or http://`);
+    }
     const url = reachableUrl(this.#address);
     return new Gateway(gatewayBase(url.href, url), this.#options.token ?? '');
   }
@@ -146,30 +154,27 @@ export class Client {
         await within(sleep(POLL_MS));
         continue;
       }
-      const asked = { ...agreement, noun: own?.noun };
-      if (this.#agreed === null || !covers(this.#agreed, asked)) {
+      if (own !== this.#own) continue;
+      if (this.#agreed === null || !covers(this.#agreed, agreement)) {
         this.#set({ phase: 'asking' });
-        if (!(await within(this.#options.consent(agreement.offer)))) return this.#end('declined');
-        this.#agreed = asked;
+        if ((await within(this.#options.consent(agreement.offer))) !== true) return this.#end('declined');
+        this.#agreed = agreement;
       }
       this.#set({ phase: 'connecting' });
-      const { Visit } = await within(import('./visit').catch(() => Promise.reject(workerMissing())));
+      const { Visit } = await within(import('./visit').catch(() => Promise.reject(fileMissing('client-run.js'))));
       // The visitor has not agreed to examples that were added in the meantime.
       if (own !== this.#own) continue;
       this.#tab = new Visit({ ...settings, makeWorker }, this.#options, gateway, survey, this.#state.updates, {
         onState: (state) => this.#show(state),
         onOver: () => this.#end('finished'),
       });
-      this.#tab.follow(this.#agreed.policy);
-      this.#tab.trainOn(own && { ...own, terms: this.#agreed.terms });
+      this.#tab.apply(this.#agreed, own);
       return this.#tab.start();
     }
   }
 
   #show({ error: problem, ...state }: VisitState): void {
-    const found =
-      problem &&
-      (problem.code === 'files' ? workerMissing() : new FedbusError(problem.code, problem.message, problem.hint));
+    const found = problem && new FedbusError(problem.code, problem.message, problem.hint);
     const error = found?.message === this.#state.error?.message ? this.#state.error : found;
     if (state.phase === 'failed') this.#fail(error);
     else this.#set({ ...state, error });
@@ -197,10 +202,9 @@ export class Client {
 }
 
 /** Return whether a visitor who has agreed to `given` need not be asked about `asked`. */
-function covers(given: Agreement & { noun: unknown }, asked: typeof given): boolean {
-  const demands = ({ policy }: Agreement): string => JSON.stringify([policy, [...policy.pins]]);
-  const own = ({ noun, terms, offer }: typeof given): string => JSON.stringify([noun, terms, offer.runs]);
-  return demands(given) === demands(asked) && (asked.noun === undefined || own(given) === own(asked));
+function covers(given: Agreement, asked: Agreement): boolean {
+  const asText = ({ policy, own }: Agreement): string => JSON.stringify([policy, [...policy.pins], asked.own && own]);
+  return asText(given) === asText(asked);
 }
 
 /** Create a client and start it. */

@@ -3,8 +3,8 @@ import { sleep } from '../objects/requests';
 import { randomName } from '../tab/settings';
 import { TabClient, type TabOptions } from '../tab/tab_client';
 import type { ClientOptions, StateWith } from './api';
-import type { Gateway, Survey } from './offer';
-import type { Problem } from './worker/messages';
+import type { Agreement, Gateway, Survey } from './offer';
+import type { Converted, Problem } from './worker/messages';
 
 /** The fields of a client's state that have a value now. The others keep theirs. */
 export type VisitState = Partial<StateWith<Problem>> & Pick<StateWith<Problem>, 'phase' | 'error'>;
@@ -12,19 +12,29 @@ export type VisitState = Partial<StateWith<Problem>> & Pick<StateWith<Problem>, 
 /** Milliseconds between two questions whether the run is over. They double up to the limit while there is no task. */
 const FIRST_POLL_MS = 1_000;
 const MAX_POLL_MS = 60_000;
+/** Milliseconds after which an engine that has not started makes the page look for missing files. */
+const SLOW_START_MS = 1_000;
+const SAME_NAME = 'Visitors with the same `name` replace each other. Leave out this option.';
 const HINTS: Readonly<Record<string, string>> = {
   engine_unavailable: "Try `device: 'auto'` or another browser.",
-  name_taken: 'Leave out the option `name`.',
-  replaced: 'Leave out the option `name`.',
+  examples_unused: "The page continues with the examples of the run's users.",
+  name_taken: SAME_NAME,
+  proxy: "Tell the gateway's operator.",
+  replaced: SAME_NAME,
   run_refused: 'Reload the page to see the terms of the run.',
 };
+/** The rounds that have used own examples, by gateway and run. A new visit must not use them again in these. */
+const usedRounds = new Map<string, readonly number[]>();
+
+type Settings = Pick<TabOptions, 'engine' | 'wasmFolder' | 'renamed' | 'threads' | 'makeWorker'>;
 
 export class Visit extends TabClient {
+  readonly #gateway: string;
   #hasEnded = false;
 
   /** `updates` is the number of accepted updates in earlier visits. Nothing is reported after `end`. */
   constructor(
-    settings: Pick<TabOptions, 'engine' | 'wasmFolder' | 'threads' | 'makeWorker'>,
+    settings: Settings,
     { name = randomName('page', Math.random), keepScreenOn = false }: ClientOptions,
     gateway: Gateway,
     survey: Survey,
@@ -38,14 +48,51 @@ export class Visit extends TabClient {
       client: name,
       helloFields: survey.info.hello,
       keepsScreenOn: keepScreenOn,
-      onChange: () => this.#hasEnded || onState({ ...this.#describe(), updates: updates + this.view.done }),
+      onChange: () => {
+        if (this.#hasEnded) return;
+        this.#noteOwnRound();
+        onState({ ...this.#describe(), updates: updates + this.view.done });
+      },
     });
+    this.#gateway = gateway.url;
     if (survey.isForOneRun) void this.#awaitEndOfRun(gateway, onOver);
+    void this.#missingFile(settings).then((url) => {
+      if (url === undefined || this.#hasEnded) return;
+      onState({ phase: 'failed', error: { code: 'files', message: `${url} is missing`, hint: undefined } });
+    });
+  }
+
+  /** Follow the visitor's agreement. Their own examples are used only if it mentions them. */
+  apply({ policy, own: agreed }: Agreement, own: Converted | null): void {
+    this.follow(policy);
+    const used = usedRounds.get(this.#gateway + agreed?.run) ?? [];
+    this.trainOn(agreed && own && { ...own, ...agreed, isPublic: true, usedRounds: used });
   }
 
   override end(): void {
     this.#hasEnded = true;
     super.end();
+  }
+
+  #noteOwnRound(): void {
+    const { contents, task } = this.view.current ?? {};
+    if (!contents?.own) return;
+    const key = this.#gateway + task!.run;
+    usedRounds.set(key, [...new Set(usedRounds.get(key)).add(task!.round)]);
+  }
+
+  /** Return the URL of a needed file that its server does not have. The workers would retry it for minutes. */
+  async #missingFile({ engine, renamed = {} }: Settings): Promise<string | undefined> {
+    await sleep(SLOW_START_MS);
+    for (const [name, url] of Object.entries(renamed)) {
+      if (this.#hasEnded || this.view.speedReason !== '') break;
+      if (name.startsWith('ort') && /webgpu|asyncify/.test(name) !== (engine === 'ort-webgpu')) continue;
+      const response = await fetch(url, { method: 'HEAD' }).catch(() => null);
+      // Many servers answer with their start page if a file is missing.
+      if (response?.status === 404 || (response?.ok && response.headers.get('content-type')?.includes('html')))
+        return url;
+    }
+    return undefined;
   }
 
   /** Ask again and again, because a gateway does not tell its clients that a run is over. */
@@ -78,7 +125,7 @@ export class Visit extends TabClient {
     const { problem, ownProblem } = this.view;
     if (problem === '' && ownProblem === '') return null;
     const [, given, message] = /^(?:([a-z_]+): )?(.*)$/s.exec(
-      problem || `run_refused: your examples are not used, because ${ownProblem}`,
+      problem || `examples_unused: your examples are not used, because ${ownProblem}`,
     )!;
     const code =
       given ??

@@ -42,12 +42,15 @@ export class Admission {
    * Return the person's examples if this task may use them, and count that. With null, the tab trains on the user's
    * examples as any other tab does, so the gateway does not learn the reason.
    */
-  async ownFor({ run, round }: Task, terms: Terms | null): Promise<OwnExamples | null> {
+  async ownFor({ run, round }: Task, spec: TaskSpec, terms: Terms | null): Promise<OwnExamples | null> {
     const { own } = this;
     if (own === null || own.run !== run) return null;
     if (!isSameTerms(own.terms, terms)) return this.#unused('the run has other terms than those that you agreed to');
+    if (own.isPublic && (spec.has_control || spec.personal.length > 0 || spec.ditto > 0)) {
+      return this.#unused("they would shape a user's personal model or correction, which other visitors can download");
+    }
     if (terms === null) {
-      if (this.#plainRounds.has(`${run}/${round}`)) return null;
+      if (this.#plainRounds.has(`${run}/${round}`) || own.usedRounds?.includes(round)) return null;
       this.#plainRounds.add(`${run}/${round}`);
       return own;
     }

@@ -16,6 +16,10 @@ export interface OwnExamples {
   readonly shard: Uint8Array<ArrayBuffer>;
   /** The class of each example. Examples with null are not trained on. */
   readonly labels: readonly (number | null)[];
+  /** True if strangers share the token, so that they can download what the run keeps for a user. */
+  readonly isPublic?: boolean;
+  /** The rounds in which earlier workers of this page have used the examples. */
+  readonly usedRounds?: readonly number[];
 }
 
 /** A possible class of an example. `share` is its probability, from 0 to 1. */

@@ -85,7 +85,7 @@ export class TaskRunner {
     // Load the user's examples in any case. Otherwise a gateway that withholds them would see who has own ones.
     const usersShard = await this.objects.get(task.shard);
     this.#current!.isMasked = terms !== null;
-    const own = await this.#admission.ownFor(task, terms);
+    const own = await this.#admission.ownFor(task, spec, terms);
     const shard = taskType.decode(own?.shard ?? usersShard);
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");

@@ -1,9 +1,11 @@
 import { expect, test } from 'vitest';
 import { decideClaim } from '../../src/privacy/own_rounds';
 import type { Terms } from '../../src/privacy/policy';
-import type { Task } from '../../src/schemas/generated/protocol';
+import type { Task, TaskSpec } from '../../src/schemas/generated/protocol';
 import { Admission } from '../../src/training/admission';
 import { termsOf } from '../privacy/helpers';
+
+const PLAIN = { has_control: false, personal: [] as readonly string[], ditto: 0 } as TaskSpec;
 
 /** Return the rounds in which own examples are used, and the last reason against them. */
 async function offer(agreed: Terms | null, terms: Terms | null, rounds: number[], canStore = true): Promise<unknown> {
@@ -19,8 +21,8 @@ async function offer(agreed: Terms | null, terms: Terms | null, rounds: number[]
     },
   );
   admission.own = { run: 'r', terms: agreed, shard: new Uint8Array(), labels: [] };
-  expect(await admission.ownFor({ run: 'other', round: 1 } as Task, terms)).toBeNull();
-  for (const round of rounds) if (await admission.ownFor({ run: 'r', round } as Task, terms)) used!.push(round);
+  expect(await admission.ownFor({ run: 'other', round: 1 } as Task, PLAIN, terms)).toBeNull();
+  for (const round of rounds) if (await admission.ownFor({ run: 'r', round } as Task, PLAIN, terms)) used!.push(round);
   return [used, reason];
 }
 
@@ -46,3 +48,18 @@ test.each([
 test('own examples are not used if their use cannot be recorded', async () => {
   expect(await offer(termsOf(), termsOf(), [1], false)).toEqual([[], expect.stringContaining('cannot store')]);
 });
+
+test.each([{ has_control: true }, { personal: ['head'] }, { ditto: 0.1 }])(
+  'own examples shape no state that strangers can download in a run with %o',
+  async (method) => {
+    const reasons: string[] = [];
+    const admission = new Admission((reason) => reasons.push(reason));
+    const own = { run: 'r', terms: null, shard: new Uint8Array(), labels: [] };
+    const ask = (round: number) => admission.ownFor({ run: 'r', round } as Task, { ...PLAIN, ...method }, null);
+    admission.own = own;
+    expect(await ask(1)).toBe(own);
+    admission.own = { ...own, isPublic: true };
+    expect(await ask(2)).toBeNull();
+    expect(reasons).toEqual([expect.stringContaining('other visitors can download')]);
+  },
+);

@@ -3,6 +3,7 @@ import { byPreference } from '../../training/choice';
 import type { EngineMaker } from '../../training/engine';
 import { Interrupted, yieldToEvents } from '../../training/engine_pool';
 import { serve } from '../../training/serve';
+import type { TrainerCommand } from '../../training/trainer';
 import { watchPolicy } from '../content_policy';
 import { LocalModel } from './local_model';
 import type { Call, Reply, ToWorker } from './messages';
@@ -41,4 +42,12 @@ function serveModel(): void {
 }
 
 if (self.name === 'model') serveModel();
-else serve(engines);
+else {
+  // The page does not see what the policy blocks inside a worker.
+  self.addEventListener('message', ({ data }: MessageEvent<TrainerCommand>) => {
+    if (data.type !== 'settings') return;
+    const urls = [data.settings.objectsFolder, ...Object.values(data.settings.renamed ?? {})];
+    watchPolicy(self, urls, (message) => self.postMessage({ type: 'unable', reason: `content_policy: ${message}` }));
+  });
+  serve(engines);
+}

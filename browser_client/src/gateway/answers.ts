@@ -1,0 +1,68 @@
+/** Reads the gateway's HTTP responses, for the dashboard and for fedbus-client. */
+import {
+  type Check,
+  type Checked,
+  CheckError,
+  flag,
+  literal,
+  optional,
+  parseJson,
+  record,
+  text,
+} from '../schemas/checks';
+import { ROLES } from '../schemas/generated/constants';
+
+/**
+ * The role of the token, and the only run that it opens, if any. `steers` is true if administrators may start and end
+ * runs through this gateway.
+ */
+export const Me = record({ role: literal(...ROLES), run: optional(text()), steers: flag });
+export type Me = Checked<typeof Me>;
+
+/** Return whether a run of the gateway's list is unfinished. */
+export const isOpen = ({ status }: { readonly status: string }): boolean =>
+  ['waiting', 'labelling', 'running'].includes(status);
+
+/** A failed request. `code` is the gateway's error code, or `unreachable` if there was no response. */
+export class GatewayError extends Error {
+  override readonly name = 'GatewayError';
+  constructor(
+    readonly code: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+/** Send a request, and return the checked JSON of its response. Throws GatewayError. */
+export async function readAnswer<T>(request: () => Promise<Response>, check: Check<T>, path: string): Promise<T> {
+  let response: Response;
+  let body: string;
+  try {
+    response = await request();
+    body = await response.text();
+  } catch (error) {
+    const isTimeout = error instanceof DOMException && error.name === 'TimeoutError';
+    throw new GatewayError(
+      'unreachable',
+      isTimeout ? 'The gateway does not answer.' : 'The gateway cannot be reached.',
+    );
+  }
+  if (!response.ok) throw errorOf(response.status, body);
+  try {
+    return parseJson(body, check, path);
+  } catch (error) {
+    if (!(error instanceof CheckError)) throw error;
+    throw new GatewayError('answer', `The gateway sent an invalid response (${error.message}). Reload the page.`);
+  }
+}
+
+/** Parse an error response. Its text ends with the error code in brackets. */
+function errorOf(status: number, body: string): GatewayError {
+  // The gateway never sends these statuses. They come from a proxy, with a page of HTML.
+  if (status === 502 || status === 504) return new GatewayError('unreachable', 'The proxy cannot reach the gateway.');
+  const match = /^(.*?)\s*\[([a-z_]+)\]\s*$/s.exec(body);
+  return match === null
+    ? new GatewayError(`status_${status}`, body.trim() || `status ${status}`)
+    : new GatewayError(match[2]!, match[1]!);
+}
