@@ -30,8 +30,11 @@ START_PAGE = "start.html"
 MOST_TABS = 16
 """Clients in one browser. Its tabs share their stored results, but also six HTTP connections to the gateway."""
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+UNUSED_FEATURES = ("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "SpareRendererForSitePerProcess")
+"""Features that start processes for each window: two hidden pages for the address bar, and a renderer in reserve."""
 FLAGS = (
     "--headless=new",
+    f"--disable-features={','.join(UNUSED_FEATURES)}",
     "--disable-gpu",
     "--disable-background-networking",
     "--disable-component-update",
