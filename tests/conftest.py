@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import gc
 import os
 import sys
@@ -33,6 +34,7 @@ os.environ["no_proxy"] = ",".join(
 os.environ["SSL_CERT_FILE"] = str(Path(__file__).parent / "one_certificate.pem")
 
 T = TypeVar("T")
+BuiltOnce = Callable[[str, Callable[[Path], object]], Path]
 HERE = Path(__file__).parent
 SMALL_RUN = HERE / "replay" / "small_run.jsonl.gz"
 LONGEST = (
@@ -125,6 +127,25 @@ async def bus(nats: EmbeddedServer) -> AsyncIterator[Bus]:
     """A connected bus. Tests share its broker, so use a run of your own."""
     async with Bus.connect(nats.settings, name="test", wait_s=10) as connected:
         yield connected
+
+
+@pytest.fixture(scope="session")
+def built_once(tmp_path_factory: pytest.TempPathFactory) -> BuiltOnce:
+    """A function that fills a named folder once for all worker processes, and returns it. Tests must not change it."""
+    own = tmp_path_factory.getbasetemp()
+    root = own.parent if "PYTEST_XDIST_WORKER" in os.environ else own
+
+    def folder_of(name: str, fill: Callable[[Path], object]) -> Path:
+        folder, complete = root / f"{name}-shared", root / f"{name}.complete"
+        with (root / f"{name}.lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not complete.exists():
+                folder.mkdir(exist_ok=True)
+                fill(folder)
+                complete.touch()
+        return folder
+
+    return folder_of
 
 
 @pytest.fixture

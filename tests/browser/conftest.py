@@ -8,6 +8,7 @@ import shutil
 import subprocess
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -20,14 +21,36 @@ from starlette.routing import Route
 
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.agents.tools.analysis.report.write import render_html
+from fedbus.agents.tools.system.chromium import UNUSED_FEATURES
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.builders import RUN
+from tests.conftest import BuiltOnce
 
 CLIENT = Path(__file__).parents[2] / "browser_client"
+DIST = CLIENT / "dist"
 WAIT_MS = 60_000
 """Timeout of page assertions. On a busy machine, loading an engine takes longer than Playwright's default of 5 s."""
 expect.set_options(timeout=WAIT_MS)
+DISABLED_BY_PLAYWRIGHT = (
+    # These contact Google's servers.
+    "AimEnabled",
+    "NetworkTimeServiceQuerying",
+    "OptimizationHints",
+    "PreconnectToSearch",
+    # These disturb Playwright's control of pages.
+    "AvoidCorsURLLoaderRestartOnRedirect",
+    "AvoidUnnecessaryBeforeUnloadCheckSync",
+    "DestroyProfileOnBrowserClose",
+    "HttpsFirstBalancedModeAutoEnable",
+    "HttpsUpgrades",
+    "LensOverlay",
+    "MediaRouter",
+    "PaintHolding",
+    "ThirdPartyStoragePartitioning",
+)
+"""Chromium reads only the last ``--disable-features``, so ``FLAGS`` must repeat the features of Playwright's."""
 FLAGS = [
+    f"--disable-features={','.join((*DISABLED_BY_PLAYWRIGHT, *UNUSED_FEATURES))}",
     "--no-sandbox",
     "--disable-background-networking",
     "--disable-component-update",
@@ -57,22 +80,31 @@ def build(mode: str, folder: Path) -> Path:
     return folder
 
 
+def is_dist_current() -> bool:
+    """Return whether browser_client/dist was built from the current sources, as it is in ``make test``."""
+    if shutil.which("make") is None or not (DIST / "viewer.html").is_file():
+        return False
+    question = ["make", "--question", str(DIST.relative_to(CLIENT.parent) / "index.html")]
+    return subprocess.run(question, cwd=CLIENT.parent, capture_output=True, check=False).returncode == 0
+
+
 @pytest.fixture(scope="session")
-def harness_page(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def harness_page(built_once: BuiltOnce) -> Path:
     """Build the page with which tests call the browser client's modules."""
-    return build("harness", tmp_path_factory.mktemp("harness"))
+    return built_once("harness", partial(build, "harness"))
 
 
 @pytest.fixture(scope="session")
-def client_page(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Build the dashboard that a gateway serves."""
-    return build("production", tmp_path_factory.mktemp("page"))
+def client_page(built_once: BuiltOnce) -> Path:
+    """Return the folder of the dashboard that a gateway serves. Tests must not change it."""
+    return DIST if is_dist_current() else built_once("page", partial(build, "production"))
 
 
 @pytest.fixture(scope="session")
-def viewer(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Build the viewer for recorded runs, without a run."""
-    return build("viewer", tmp_path_factory.mktemp("viewer")) / "viewer.html"
+def viewer(built_once: BuiltOnce, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return the viewer for recorded runs, without a run. Tests may write files beside it."""
+    folder = DIST if is_dist_current() else built_once("viewer", partial(build, "viewer"))
+    return Path(shutil.copy(folder / "viewer.html", tmp_path_factory.mktemp("viewer")))
 
 
 @pytest.fixture(scope="session")

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
-import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -19,6 +17,7 @@ from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.image_classifier import BaseModel
+from tests.conftest import BuiltOnce
 
 CLASSES = ("ant", "bee", "cat", "dog", "eel")
 
@@ -61,24 +60,15 @@ ADAMW: dict[str, Any] = {
 
 
 @pytest.fixture(scope="session")
-def build(tiny_base: BaseModel, tmp_path_factory: pytest.TempPathFactory) -> Callable[..., Built]:
-    """Build artifacts of the tiny model once for each set of options. Every call opens a new trainer.
-
-    Worker processes of pytest-xdist share the built folders.
-    """
+def build(tiny_base: BaseModel, built_once: BuiltOnce) -> Callable[..., Built]:
+    """Build artifacts of the tiny model once for each set of options. Every call opens a new trainer."""
     if (reason := why_no_training_build()) is not None:
         pytest.skip(reason)
-    own = tmp_path_factory.getbasetemp()
-    root = own.parent if "PYTEST_XDIST_WORKER" in os.environ else own
 
     def make(mode: str, **options: Any) -> Built:
         key = BuildOptions(mode, **{**SHARED_OPTIONS, **options})
-        directory = root / f"artifacts-{hashlib.sha256(repr(key).encode()).hexdigest()[:16]}"
-        with directory.with_suffix(".lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            if not directory.exists():
-                directory.mkdir()
-                build_artifacts(tiny_base, key, directory, command="test")
+        name = f"artifacts-{hashlib.sha256(repr(key).encode()).hexdigest()[:16]}"
+        directory = built_once(name, lambda folder: build_artifacts(tiny_base, key, folder, command="test"))
         manifest = load_manifest(directory)
         return manifest, directory, NativeTrainer(manifest, artifact_paths(manifest, directory))
 
