@@ -1,0 +1,1 @@
+fedbus artifacts build --model cnn.py:model --train full -o public/cnn
