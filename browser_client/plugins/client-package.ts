@@ -4,7 +4,7 @@
  * `agents/gateway/client_package.py` packs it with the scripts and binaries, and adds the version.
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -56,8 +56,7 @@ function types(): Map<string, string> {
     const options = ['--project', join(ROOT, 'tsconfig.package.json'), '--outDir', folder];
     const { status, stdout, stderr } = spawnSync(process.execPath, [tsc, ...options], { encoding: 'utf8' });
     if (status !== 0) throw new Error(`tsc cannot write the types of fedbus-client:\n${stdout}${stderr}`);
-    const entries = ['package/client.d.ts', 'package/element.d.ts'].filter((path) => existsSync(join(folder, path)));
-    return declarations(folder, entries);
+    return declarations(folder, ['package/client.d.ts', 'package/element.d.ts']);
   } finally {
     rmSync(folder, { recursive: true });
   }

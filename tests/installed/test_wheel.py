@@ -29,6 +29,13 @@ from bus.words.payload import new_role
 from fedbus.agents.core.schemas import events
 assert TaskAssigned is events.TaskAssigned
 """
+USES_CLIENT = """
+import { Model } from 'fedbus-client';
+import 'fedbus-client/element';
+const model: Model = await Model.load('cnn/');
+// @ts-expect-error: this shows that the types are more than `any`.
+model.fit();
+"""
 SMALL = ("--users", "3", "--images", "2", "--rounds", "1")
 
 
@@ -77,12 +84,38 @@ async def test_an_installed_fedbus_serves_the_dashboard(environment: Path, folde
         said = folder / ".fedbus" / "gateway.url"
         url = await wait_for(lambda: said.exists() and said.read_text().strip(), within_s=60)
         async with httpx.AsyncClient(timeout=10) as client:
-            page = await client.get(f"{url}/")
+            page, script = await client.get(f"{url}/"), await client.get(f"{url}/client.js")
+        assert (script.status_code, script.headers["access-control-allow-origin"]) == (200, "*")
         assert page.status_code == 200
         assert '<script type="module"' in page.text
     finally:
         up.send_signal(signal.SIGTERM)
         assert await asyncio.wait_for(up.wait(), 30) == 0
+
+
+def use_client_package(programs: Path, folder: Path) -> None:
+    """Import the package ``fedbus-client`` in Node, and check a program against its types."""
+    names = "import('fedbus-client').then((all) => console.log(...Object.keys(all)))"
+    assert {"Client", "Model", "join"} <= set(run(programs, folder, "node", "-e", names).split())
+    (folder / "page.mts").write_text(USES_CLIENT)
+    tsc = ROOT / "browser_client" / "node_modules" / ".bin" / "tsc"
+    for module, resolution in (("esnext", "bundler"), ("node16", "node16")):
+        options = f"--strict --noEmit --skipDefaultLibCheck --target es2022 --module {module}"
+        run(programs, folder, tsc, *options.split(), "--moduleResolution", resolution, "page.mts")
+
+
+def test_the_wheel_contains_the_client_package(environment: Path, tmp_path: Path) -> None:
+    package = tmp_path / fedbus(environment, tmp_path, "client-package", "--unpacked", "-o", "node_modules").strip()
+    assert {"LICENSE", "THIRD_PARTY_LICENSES.md"} < {path.name for path in package.iterdir()}
+    use_client_package(environment, tmp_path)
+
+
+@pytest.mark.large
+def test_npm_installs_the_client_package(environment: Path, tmp_path: Path) -> None:
+    tarball = fedbus(environment, tmp_path, "client-package").strip()
+    (tmp_path / "package.json").write_text("{}")
+    run(environment, tmp_path, "npm", "install", "--offline", "--no-audit", "--cache", "cache", f"./{tarball}")
+    use_client_package(environment, tmp_path)
 
 
 def distribution(programs: Path) -> Distribution:
