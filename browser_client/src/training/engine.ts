@@ -27,6 +27,8 @@ export interface Engine {
    * or of each token of a text.
    */
   trainStep(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number>;
+  /** Like `trainStep`, but with a target weight for each output. Only engines with a step's graph have it. */
+  trainTowards?(features: Float32Array<ArrayBuffer>, targets: Float32Array): Promise<number>;
   /** Return a copy of the trainable parameters. */
   parameters(): Promise<Float32Array<ArrayBuffer>>;
   /** Free the engine's memory. It must not be used afterwards. */
@@ -39,6 +41,8 @@ export interface EngineOptions {
   readonly wasmFolder: string;
   /** URLs of the files of that folder that a site's bundler has renamed, by their original name. */
   readonly renamed?: Readonly<Record<string, string>>;
+  /** Loads the file at a URL with `load`, and repeats that after failures. By default, it tries for 16 seconds. */
+  readonly retry?: <T>(load: () => Promise<T>, url: string) => Promise<T>;
   /** More than one thread requires a cross-origin isolated page. */
   readonly threads: number;
 }

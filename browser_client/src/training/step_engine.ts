@@ -59,8 +59,9 @@ class StepEngine implements Engine {
    */
   #feeds: Feeds | null = null;
   #steps = 0;
-  /** Rejects when the GPU is lost. Work on it may then never end. */
-  readonly #deviceLost: Promise<never>;
+  /** Set when the GPU is lost. Work on it may then never end. */
+  #lost: EngineError | null = null;
+  #failWork: (error: EngineError) => void = () => undefined;
 
   constructor(
     private readonly ort: typeof Ort,
@@ -69,13 +70,10 @@ class StepEngine implements Engine {
     private readonly sessions: Sessions,
     device: GPUDevice | null,
   ) {
-    this.#deviceLost = new Promise((_, reject) => {
-      const fail = ({ message }: GPUDeviceLostInfo): void =>
-        reject(new EngineError(`the GPU was lost: ${message || 'the browser gives no reason'}`));
-      void device?.lost.then(fail);
+    void device?.lost.then(({ message }) => {
+      this.#lost = new EngineError(`the GPU was lost: ${message || 'the browser gives no reason'}`);
+      this.#failWork(this.#lost);
     });
-    // Prevent an unhandled rejection if the GPU is lost between tasks.
-    this.#deviceLost.catch(() => undefined);
   }
 
   async begin(base: Float32Array, learningRate: number): Promise<void> {
@@ -114,9 +112,12 @@ class StepEngine implements Engine {
   }
 
   async trainStep(features: Float32Array<ArrayBuffer>, labels: readonly number[]): Promise<number> {
+    return this.trainTowards(features, softTargets(labels, this.spec.outputs.at(-1)!, this.manifest.label_smoothing));
+  }
+
+  async trainTowards(features: Float32Array<ArrayBuffer>, targets: Float32Array): Promise<number> {
     const feeds = this.#currentFeeds();
     const { features: shape, outputs, state } = this.spec;
-    const targets = softTargets(labels, outputs.at(-1)!, this.manifest.label_smoothing);
     const count = targets.length / sizeOf(outputs);
     const step: Feeds = state > 0 ? { step: this.#tensor(Float32Array.of(++this.#steps), []) } : {};
     const inputs = {
@@ -167,10 +168,12 @@ class StepEngine implements Engine {
 
   /** Wait for work on the device. Throws EngineError if it fails or the GPU is lost. */
   #orDeviceLost<T>(work: Promise<T>): Promise<T> {
-    const failed = (error: unknown): never => {
-      throw error instanceof EngineError ? error : new EngineError(`onnxruntime-web failed: ${messageOf(error)}`);
-    };
-    return Promise.race([work, this.#deviceLost]).catch(failed);
+    // `Promise.race` with a promise that stays pending would keep every result in memory.
+    return new Promise((resolve, reject) => {
+      this.#failWork = reject;
+      if (this.#lost !== null) reject(this.#lost);
+      work.then(resolve, (error: unknown) => reject(new EngineError(`onnxruntime-web failed: ${messageOf(error)}`)));
+    });
   }
 }
 
