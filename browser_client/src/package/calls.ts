@@ -1,19 +1,19 @@
 /** Calls the methods of an object in the package's worker, with progress and cancellation. */
-import type { Examples, Labels } from './api';
+import type { About, Examples, Labels } from './api';
 import { watchPolicy } from './content_policy';
 import { makeWorker, workerMissing } from './env';
 import { FedbusError } from './errors';
 import type { LocalModel } from './worker/local_model';
-import type { Call, Labelled, Reply, SentExample, ToWorker } from './worker/messages';
+import type { EventName, Labelled, Reply, SentExample, ToWorker } from './worker/messages';
 
 type Method = keyof LocalModel;
 type Request<M extends Method> = Parameters<LocalModel[M]>[0];
 /** Callbacks by the name of the event, and the signal that ends the call. */
-type Listeners = Readonly<
-  Partial<Record<Parameters<Call['emit']>[0], (value: never) => void> & { signal: AbortSignal }>
->;
+type Listeners = Readonly<Partial<Record<EventName, (value: never) => void> & { signal: AbortSignal }>>;
 
 export class WorkerCalls {
+  /** The latest description of the loaded model. */
+  about!: About;
   readonly #worker = makeWorker('model');
   readonly #closed = new AbortController();
   #onReply: (reply: Reply) => void = () => undefined;
@@ -25,6 +25,7 @@ export class WorkerCalls {
     this.#worker.onmessage = ({ data }: MessageEvent<Reply>) => {
       hasLoaded = true;
       if (data.type === 'blocked') this.close(new FedbusError('content_policy', data.message));
+      else if (data.type === 'about') this.about = data.about;
       else this.#onReply(data);
     };
     this.#worker.onerror = ({ message }) => {
@@ -40,14 +41,53 @@ export class WorkerCalls {
     );
   }
 
-  /** Call a method after all earlier calls have ended. */
+  /** Call a method after all earlier calls have ended. The worker checks the names in `options`. */
   call<M extends Method>(
     method: M,
     request: Request<M> | Promise<Request<M>>,
-    listeners: Listeners = {},
+    options: Listeners = {},
   ): Promise<Awaited<ReturnType<LocalModel[M]>>> {
     const earlier = this.#queue;
-    const result = Promise.all([request, earlier]).then(([ready]) => this.#call(method, ready, listeners));
+    const ended = new AbortController();
+    const post = (message: ToWorker): void => this.#worker.postMessage(message);
+    const result = new Promise((resolve, reject) => {
+      let isRunning = false;
+      let stop: { readonly reason: unknown } | undefined;
+      // The worker stops at its next step. The call ends only then, so that the weights are final when it rejects.
+      // A worker that is still loading is closed instead.
+      const interrupt = (reason: unknown): void => {
+        stop ??= { reason };
+        if (isRunning && method !== 'load') post({ type: 'interrupt' });
+        else reject(reason);
+      };
+      const onAbort = (signal: AbortSignal | undefined, handle: (reason: unknown) => void): void => {
+        signal?.addEventListener('abort', () => handle(signal.reason), ended);
+        if (signal?.aborted) handle(signal.reason);
+      };
+      onAbort(this.#closed.signal, reject);
+      onAbort(options.signal, interrupt);
+      Promise.all([request, earlier]).then(([request]) => {
+        if (stop) return;
+        isRunning = true;
+        this.#onReply = (reply) => {
+          if (reply.type === 'event') {
+            try {
+              if (!stop) options[reply.name]?.(reply.value as never);
+            } catch (error) {
+              interrupt(error);
+            }
+          } else if (stop) reject(stop.reason);
+          else if (reply.type === 'result') resolve(reply.value);
+          else if (reply.type === 'error') reject(new FedbusError(reply.code, reply.message, reply.hint));
+        };
+        try {
+          post({ type: 'call', method, request, options: typeof options === 'object' && Object.keys(options) });
+        } catch (error) {
+          const hint = 'An image of another site needs `crossorigin`, and that site must allow it.';
+          reject(new FedbusError('examples', (error as Error).message, hint));
+        }
+      }, reject);
+    }).finally(() => ended.abort());
     this.#queue = Promise.allSettled([earlier, result]).then(() => undefined);
     return result as Promise<Awaited<ReturnType<LocalModel[M]>>>;
   }
@@ -56,42 +96,6 @@ export class WorkerCalls {
   close(reason: unknown = new FedbusError('closed', 'the model was closed')): void {
     this.#worker.terminate();
     this.#closed.abort(reason);
-  }
-
-  async #call(method: Method, request: unknown, listeners: Listeners): Promise<unknown> {
-    const { signal } = listeners;
-    const closed = this.#closed.signal;
-    closed.throwIfAborted();
-    signal?.throwIfAborted();
-    const ended = new AbortController();
-    const post = (message: ToWorker): void => this.#worker.postMessage(message);
-    return new Promise((resolve, reject) => {
-      // The worker stops at its next step. The call ends only then, so that the weights are final when it rejects.
-      let stop: { readonly reason: unknown } | null = null;
-      const interrupt = (reason: unknown): void => {
-        stop ??= { reason };
-        post({ type: 'interrupt' });
-      };
-      signal?.addEventListener('abort', () => interrupt(signal.reason), { signal: ended.signal });
-      closed.addEventListener('abort', () => reject(closed.reason), { signal: ended.signal });
-      this.#onReply = (reply) => {
-        if (reply.type === 'event') {
-          try {
-            if (stop === null) listeners[reply.name]?.(reply.value as never);
-          } catch (error) {
-            interrupt(error);
-          }
-        } else if (stop !== null) reject(stop.reason);
-        else if (reply.type === 'result') resolve(reply.value);
-        else if (reply.type === 'error') reject(new FedbusError(reply.code, reply.message, reply.hint));
-      };
-      try {
-        post({ type: 'call', method, request });
-      } catch (error) {
-        const hint = 'An image of another site needs `crossorigin`, and that site must allow it.';
-        reject(new FedbusError('examples', (error as Error).message, hint));
-      }
-    }).finally(() => ended.abort());
   }
 }
 
@@ -103,15 +107,18 @@ function listOf<T>(values: Iterable<T> | ArrayLike<T>, what: 'examples' | 'label
   throw new FedbusError(what, `the ${what} are not a list`, 'Put a single one into an array, too.');
 }
 
-/** Return examples in a form that the worker can receive. Elements become bitmaps of what they show now. */
+/** Return examples in a form that the worker can receive. Vectors and elements are copied as they are now. */
 export async function sendable(examples: Examples): Promise<SentExample[]> {
   const copies = listOf(examples, 'examples').map(async (example, index) => {
+    // A copy also replaces the proxies of Vue and others, which a worker cannot receive.
+    if (Array.isArray(example) || ArrayBuffer.isView(example)) return (example as number[]).slice();
     if (!(example instanceof EventTarget)) return example as SentExample;
     try {
       if (example instanceof HTMLImageElement && !example.complete) await example.decode();
       return await createImageBitmap(example);
     } catch {
-      throw new FedbusError('examples', `example ${index} shows no image`, 'Wait until it has loaded.');
+      const hint = 'Wait until it has loaded. An SVG file needs `width` and `height`.';
+      throw new FedbusError('examples', `example ${index} shows no image`, hint);
     }
   });
   return Promise.all(copies);

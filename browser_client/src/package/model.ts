@@ -19,41 +19,35 @@ import type { Source } from './worker/messages';
 /** A model that `fedbus artifacts build` has written. It runs in a worker, and its calls wait for each other. */
 export class Model {
   readonly #calls: WorkerCalls;
-  #about: About;
 
-  private constructor(calls: unknown, about: About) {
+  private constructor(calls: unknown) {
     this.#calls = calls as WorkerCalls;
-    this.#about = about;
   }
 
   /** Load the address of a folder or ZIP file, a ZIP file itself, or the files of a folder. Each file is verified. */
   static async load(source: string | URL | Blob | Iterable<File>, options: LoadOptions = {}): Promise<Model> {
-    const { threads, ...settings } = engineSettings(options.device);
-    const { signal, classes = null } = options;
+    const settings = engineSettings(options.device);
+    const { classes } = options;
     const sent = sourceOf(source);
     const calls = new WorkerCalls([...Object.values(settings.renamed!), ...(typeof sent === 'string' ? [sent] : [])]);
-    const close = (): void => calls.close(signal!.reason);
-    signal?.addEventListener('abort', close);
     try {
-      const request = { source: sent, classes, settings: { ...settings, threads: Math.max(...threads) } };
-      return new Model(calls, await calls.call('load', request, options));
+      await calls.call('load', { source: sent, classes: classes?.slice?.() ?? classes, settings }, options);
+      return new Model(calls);
     } catch (error) {
       calls.close();
       throw error;
-    } finally {
-      signal?.removeEventListener('abort', close);
     }
   }
 
   /** What the model takes and returns, and which engine runs it and why. The engine changes if it fails. */
   get about(): About {
-    return this.#about;
+    return this.#calls.about;
   }
 
   /** Return the most probable classes of each example, the best first. */
   async predict(examples: Examples, options: PredictOptions = {}): Promise<Prediction[][]> {
     const request = sendable(examples).then((sent) => ({ examples: sent, top: options.top }));
-    return this.#calls.call('predict', request, this.#listeners(options));
+    return this.#calls.call('predict', request, options);
   }
 
   /** Train on these examples, and return the result of each epoch. Each call begins with a new optimizer. */
@@ -65,11 +59,12 @@ export class Model {
     const request = Promise.all([labelled(examples, labels), held]).then(([training, validation]) => {
       return { training, validation, epochs, batchSize, learningRate, shuffle, seed };
     });
-    return this.#calls.call('fit', request, this.#listeners(options));
+    return this.#calls.call('fit', request, options);
   }
 
+  /** Return the loss and the accuracy on these examples, without training. */
   async evaluate(examples: Examples, labels: Labels, options: CallOptions = {}): Promise<Evaluation> {
-    return this.#calls.call('evaluate', labelled(examples, labels), this.#listeners(options));
+    return this.#calls.call('evaluate', labelled(examples, labels), options);
   }
 
   /** Return the trained weights as safetensors, with the names that they have in PyTorch. */
@@ -77,9 +72,9 @@ export class Model {
     return this.#calls.call('save', undefined);
   }
 
-  /** Replace the trained weights by those of a safetensors file, such as one from `save`. */
-  restore(weights: Blob): Promise<void> {
-    return this.#calls.call('restore', weights);
+  /** Replace the trained weights by a safetensors file, or by the `parameters.f32` of `fedbus model export`. */
+  async restore(weights: string | URL | Blob | BufferSource): Promise<void> {
+    return this.#calls.call('restore', isAddress(weights) ? reachableUrl(weights).href : new Blob([weights]));
   }
 
   /** Return the model with its new weights as a ZIP file. `load` reads it, and fedbus reads the unpacked folder. */
@@ -91,14 +86,12 @@ export class Model {
   close(): void {
     this.#calls.close();
   }
-
-  #listeners<Options>(options: Options): Options & { onAbout: (about: About) => void } {
-    return { ...options, onAbout: (about) => (this.#about = about) };
-  }
 }
 
+const isAddress = (value: unknown): value is string | URL => typeof value === 'string' || value instanceof URL;
+
 function sourceOf(source: string | URL | Blob | Iterable<File>): Source {
-  if (typeof source === 'string' || source instanceof URL) return reachableUrl(source).href;
+  if (isAddress(source)) return reachableUrl(source).href;
   const files = source instanceof Blob ? [source] : [...(source?.[Symbol.iterator] ? source : [])];
   if (files.length === 0 || !files.every((file) => file instanceof Blob)) {
     throw new FedbusError('options', 'the model is neither an address nor files');

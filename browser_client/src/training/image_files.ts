@@ -20,15 +20,23 @@ export function targetOf(manifest: Manifest, { image_size, channels }: ImageSpec
 /**
  * Convert images as `fedbus data prepare` does (data/images/decoding.py). A model is less accurate on images that were
  * resized in another way. With `onBlack`, images with a light edge are inverted. Throws CheckError for an unreadable one.
+ * `beforeDrawing` can throw to end the conversion.
  */
-export async function toImages(files: readonly ImageBitmapSource[], target: Target, onBlack: boolean): Promise<Images> {
+export async function toImages(
+  files: readonly ImageBitmapSource[],
+  target: Target,
+  onBlack: boolean,
+  beforeDrawing?: () => Promise<void>,
+): Promise<Images> {
   const { height, width, channels } = target;
   const size = height * width * channels;
   const data = new Uint8Array(files.length * size);
   const context = new OffscreenCanvas(width, height).getContext('2d', { willReadFrequently: true })!;
   context.imageSmoothingQuality = 'high';
   for (const [index, file] of files.entries()) {
-    const { data: pixels } = needsNoDrawing(file, target) ? file : draw(await decode(file, index), target, context);
+    const isReady = needsNoDrawing(file, target);
+    if (!isReady) await beforeDrawing?.();
+    const { data: pixels } = isReady ? file : draw(await decode(file, index), target, context);
     for (let pixel = 0; pixel < height * width; pixel++) {
       const [red, green, blue] = [pixels[4 * pixel]!, pixels[4 * pixel + 1]!, pixels[4 * pixel + 2]!];
       const at = index * size + pixel * channels;

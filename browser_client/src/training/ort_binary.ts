@@ -12,9 +12,15 @@ interface OrtEnv {
 
 const urlOf = (file: string, { wasmFolder, renamed }: EngineOptions): string => renamed?.[file] ?? wasmFolder + file;
 
+/** Load one of the engines' files, and retry after failures. */
+function loadFile<T>(file: string, options: EngineOptions, load: (url: string) => Promise<T>): Promise<T> {
+  const url = urlOf(file, options);
+  return options.retry?.(() => load(url), url) ?? withRetries(() => load(url));
+}
+
 /** Import one of the engines' own modules, and retry after failures. */
 export function importFile<Module>(file: string, options: EngineOptions): Promise<Module> {
-  return withRetries(() => import(/* @vite-ignore */ urlOf(file, options)) as Promise<Module>);
+  return loadFile(file, options, (url) => import(/* @vite-ignore */ url) as Promise<Module>);
 }
 
 /**
@@ -26,10 +32,13 @@ export async function loadBinary(env: OrtEnv, binary: string, options: EngineOpt
   env.wasm.wasmPaths = { mjs: urlOf(`${binary}.mjs`, options), wasm };
   env.wasm.numThreads = options.threads;
   await importFile(`${binary}.mjs`, options);
-  env.wasm.wasmBinary ??= await withRetries(async () => {
-    const response = await fetch(wasm);
+  env.wasm.wasmBinary ??= await loadFile(`${binary}.wasm`, options, async (url) => {
+    const response = await fetch(url);
     if (!response.ok) throw new EngineError(`the server did not provide ${binary}.wasm (${response.status})`);
-    return response.arrayBuffer();
+    const bytes = await response.arrayBuffer();
+    // Many servers answer with their start page if a file is missing.
+    if (new TextDecoder().decode(bytes.slice(0, 4)) !== '\0asm') throw new EngineError(`${url} is not WebAssembly`);
+    return bytes;
   });
 }
 

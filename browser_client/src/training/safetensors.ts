@@ -74,13 +74,18 @@ export function writeWeights(tensors: readonly TrainableTensor[], parameters: Fl
   return writeFile({ __metadata__: { format: 'pt' }, ...Object.fromEntries(entries) }, parameters);
 }
 
-/** Read these tensors into one array, and ignore others. Throws CheckError if one is missing or has another shape. */
+/**
+ * Read these tensors into one array, and ignore others. `otherNames` returns further names that a tensor may have in the
+ * file. Throws CheckError if one is missing or has another shape.
+ */
 export function readWeights(
   file: Uint8Array<ArrayBuffer>,
   tensors: readonly TrainableTensor[],
+  otherNames: (name: string) => readonly string[] = () => [],
 ): Float32Array<ArrayBuffer> {
   const header = readHeader(file, 'weights');
-  const parts = tensors.map(({ name, shape }) => {
+  const parts = tensors.map(({ name: own, shape }) => {
+    const name = [own, ...otherNames(own)].find((name) => Object.hasOwn(header.entries, name)) ?? own;
     const found = readTensor(file, name, 'F32', shape.length, header);
     if (found.shape.join() === shape.join()) return found.data;
     throw new CheckError(`weights: ${name} has the shape [${found.shape.join(', ')}] instead of [${shape.join(', ')}]`);

@@ -1,9 +1,7 @@
 /** Checks the examples and labels that a page gives, and converts them into a shard for a model. */
 import { CheckError } from '../../schemas/checks';
-import { BYTES, TOKENIZER } from '../../schemas/generated/constants';
 import type { Manifest, QuantitySpec } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
-import { type Encoder, encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
 import { targetOf, toImages } from '../../training/image_files';
 import { inputShape, sizeOf } from '../../training/manifest';
 import { writeImages, writeTokens, writeVectors } from '../../training/safetensors';
@@ -11,31 +9,34 @@ import { nearest } from '../../training/selection';
 import type { About } from '../api';
 import type { Labelled, SentExample } from './messages';
 import { InputError } from './problems';
+import { type Text, Texts } from './texts';
 
 /** Largest number of examples in one call. */
 const MAX_EXAMPLES = 1_000_000;
 /** 1 GiB of converted examples in one call: 7,000 images of 224 × 224 pixels, or 350,000 of 32 × 32. */
 const MAX_BYTES = 2 ** 30;
-/** Characters of a text that are read for each token. Tokens are shorter, and encoding a whole book would take long. */
-const CHARACTERS_PER_TOKEN = 64;
 
 export const inputOf = ({ model }: Manifest): About['input'] =>
   'values' in model ? 'vectors' : 'tokens' in model ? 'texts' : 'images';
 
 export const quantityOf = ({ model }: Manifest): QuantitySpec | null => ('values' in model ? model.quantity : null);
 
+export const continuesTexts = ({ model }: Manifest): boolean => 'tokens' in model && !('vocabulary' in model);
+
 export class Converter {
-  #encoder: Encoder | null = null;
+  readonly #texts: Texts;
 
   /** `classes` are the names of the first outputs. `read` returns a file of the manifest. */
   constructor(
     private readonly manifest: Manifest,
     private readonly classes: readonly string[],
-    private readonly read: (file: Ref) => Promise<Uint8Array>,
-  ) {}
+    read: (file: Ref) => Promise<Uint8Array>,
+  ) {
+    this.#texts = new Texts(manifest, read);
+  }
 
-  /** Return the shard of at least one example. Throws InputError. */
-  async shard(examples: readonly SentExample[]): Promise<Uint8Array<ArrayBuffer>> {
+  /** Return the shard of at least one example. `proceed` can throw to end the conversion. Throws InputError. */
+  async shard(examples: readonly SentExample[], proceed: () => Promise<void>): Promise<Uint8Array<ArrayBuffer>> {
     const { model } = this.manifest;
     const input = inputOf(this.manifest);
     const count = examples.length;
@@ -44,86 +45,77 @@ export class Converter {
     if (count === 0) throw new InputError('examples', 'there are no examples', 'Give at least one.');
     if (count > most)
       throw new InputError('examples', `${count} examples are more than ${most}`, 'Give them in parts.');
-    const wrong = examples.findIndex((example) => typeOf(example) !== input);
+    const accepted = input === 'texts' ? [input, 'vectors'] : [input];
+    const wrong = examples.findIndex((example) => !accepted.includes(typeOf(example)));
     if (wrong >= 0) {
       const hint = `${HINTS[input]} A single example goes into an array, too.`;
       throw new InputError('examples', `the model takes ${input}, and example ${wrong} is not one`, hint);
     }
     if ('values' in model)
       return writeVectors({ count, size, data: joinVectors(examples as ArrayLike<number>[], size) });
-    if ('tokens' in model) return writeTokens(encodeTexts(examples as string[], size, await this.#encode()));
-    const images = toImages(examples as ImageBitmapSource[], targetOf(this.manifest, model), false);
+    if ('tokens' in model) return writeTokens(await this.#texts.rows(examples as Text[], proceed));
+    const images = toImages(examples as ImageBitmapSource[], targetOf(this.manifest, model), false, proceed);
     return writeImages(
       await images.catch((error: unknown) => {
         throw error instanceof CheckError
-          ? new InputError('examples', error.message, 'Give JPEG, PNG or WebP.')
+          ? new InputError('examples', error.message, 'Give JPEG, PNG or WebP, or an <img> that shows the file.')
           : error;
       }),
     );
   }
 
   /** Return the class index of each example. A quantity is rounded to the nearest level. Throws InputError. */
-  labels({ examples, labels }: Labelled): number[] {
+  async labels({ examples, labels }: Labelled): Promise<number[]> {
     const { classes } = this;
     if (labels.length !== examples.length) {
       throw new InputError('labels', `there are ${labels.length} labels for ${examples.length} examples`);
     }
-    const levels = quantityOf(this.manifest) && classes.map(Number);
-    const indices = new Map<unknown, number>(classes.flatMap((name, at) => [[name, at] as const, [at, at] as const]));
-    return labels.map((label, at) => {
-      const start = `label ${at} is ${typeof label === 'string' ? JSON.stringify(label.slice(0, 200)) : String(label)}`;
-      if (levels !== null) {
-        if (Number.isFinite(label)) return nearest(levels, label as number);
-        throw new InputError('labels', `${start}, but the model estimates a quantity`, 'Give numbers.');
-      }
-      if (indices.has(label)) return indices.get(label)!;
-      const known = classes
-        .slice(0, 10)
-        .map((name) => JSON.stringify(name))
-        .join(', ');
-      throw new InputError(
-        'labels',
-        `${start}, but the ${classes.length} classes are ${known}${classes.length > 10 ? ', …' : ''}`,
-      );
-    });
-  }
-
-  /** Return an encoder for the start of a text to classify, or for the end of a text to continue. */
-  async #encode(): Promise<Encoder> {
-    const { model, files } = this.manifest;
-    const classifies = 'vocabulary' in model;
-    const tokenizer = files[TOKENIZER] ?? null;
-    if ((classifies ? model.vocabulary : model.classes.length) === BYTES) this.#encoder ??= encodeBytes;
-    if (this.#encoder === null && tokenizer === null)
-      throw new InputError('model_invalid', 'the model has no tokenizer');
-    const encode = (this.#encoder ??= await encoderOf(
-      new TextDecoder().decode(await this.read(tokenizer!)),
-      classifies,
-    ));
-    if (classifies) return (text, length) => encode(text.slice(0, CHARACTERS_PER_TOKEN * length), length);
-    return (text, length) => {
-      const ids = encode(text.slice(-CHARACTERS_PER_TOKEN * length), Infinity);
-      if (ids.length >= length) return ids.slice(-length);
-      throw new InputError(
-        'examples',
-        `the model continues ${length} tokens, and a text has ${ids.length}`,
-        'Give more text.',
-      );
+    const refuse = (at: number, problem: string, hint?: string): never => {
+      const label = labels[at];
+      const shown = typeof label === 'string' ? JSON.stringify(label.slice(0, 200)) : String(label).slice(0, 200);
+      throw new InputError('labels', `label ${at} is ${shown}, ${problem}`, hint);
     };
+    if (quantityOf(this.manifest) !== null) {
+      const levels = classes.map(Number);
+      return labels.map((label, at) =>
+        Number.isFinite(label)
+          ? nearest(levels, label as number)
+          : refuse(at, 'but the model estimates a quantity', 'Give numbers.'),
+      );
+    }
+    const indices = new Map<unknown, number>(classes.flatMap((name, at) => [[name, at] as const, [at, at] as const]));
+    if (continuesTexts(this.manifest)) {
+      // The names of tokens are not always their text: a space is `\x20` or `Ġ`.
+      for (const label of new Set(labels)) {
+        const ids = typeof label === 'string' ? await this.#texts.idsOfLabel(label) : [];
+        if (ids.length === 1) indices.set(label, ids[0]!);
+      }
+      const hint = 'Give the text, the name or the id of the token that follows.';
+      return labels.map((label, at) => indices.get(label) ?? refuse(at, 'which is not one token', hint));
+    }
+    const known = classes.slice(0, 10).map((name) => JSON.stringify(name));
+    const listed = `but the ${classes.length} classes are ${known.join(', ')}${classes.length > 10 ? ', …' : ''}`;
+    return labels.map((label, at) => {
+      const named = typeof label === 'number' ? indices.get(String(label)) : undefined;
+      if (named !== undefined && named !== label) {
+        refuse(at, `and the class "${label}" has the index ${named}`, 'Give the names of the classes as strings.');
+      }
+      return indices.get(label) ?? refuse(at, listed);
+    });
   }
 }
 
 const HINTS = {
   images: 'Give files, <img>, <canvas>, <video> or ImageData, and not their addresses.',
   vectors: 'Give an array of numbers for each.',
-  texts: 'Give strings.',
+  texts: 'Give strings, or arrays of token ids.',
 };
 
-function typeOf(example: unknown): About['input'] | null {
+function typeOf(example: unknown): string {
   if (typeof example === 'string') return 'texts';
   if (Array.isArray(example) || ArrayBuffer.isView(example)) return 'vectors';
   const isFrame = 'VideoFrame' in globalThis && example instanceof VideoFrame;
-  return isFrame || [Blob, ImageBitmap, ImageData].some((type) => example instanceof type) ? 'images' : null;
+  return isFrame || [Blob, ImageBitmap, ImageData].some((type) => example instanceof type) ? 'images' : 'other';
 }
 
 function joinVectors(vectors: readonly ArrayLike<number>[], size: number): Float32Array {

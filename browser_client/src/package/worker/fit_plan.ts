@@ -2,6 +2,7 @@
 import { mix } from '../../training/augment';
 import { inParts, shuffledBatches } from '../../training/selection';
 import type { Labelled } from './messages';
+import { integerOption } from './options';
 import { InputError } from './problems';
 
 export interface FitRequest {
@@ -28,23 +29,23 @@ export interface FitPlan {
 const MAX_EPOCHS = 1_000_000;
 const MAX_BATCH = 1_000_000;
 
-/** Return an option that must be an integer. Throws InputError. */
-export function integerOption(name: string, value: number, lowest: number, highest: number): number {
-  if (Number.isInteger(value) && value >= lowest && value <= highest) return value;
-  throw new InputError('options', `\`${name}\` must be an integer from ${lowest} to ${highest}`);
-}
+export const isLabelled = (value: unknown): value is Labelled =>
+  ['examples', 'labels'].every((name) => Array.isArray(Object(value)[name]));
 
 /**
  * Plan a call of `fit`. Without a seed, the orders continue after the `earlierEpochs` of other calls, so that calls with
  * one epoch each do not repeat one order. Throws InputError.
  */
 export function planFit(request: FitRequest, modelRate: number, earlierEpochs: number): FitPlan {
-  const { validation = 0, learningRate = modelRate, shuffle = true } = request;
+  const { validation } = request;
+  const learningRate = request.learningRate ?? modelRate;
+  const shuffle = request.shuffle ?? true;
+  if (typeof shuffle !== 'boolean') throw new InputError('options', '`shuffle` must be true or false');
   const seed = integerOption('seed', request.seed ?? 0, 0, 2 ** 32 - 1);
   if (typeof learningRate !== 'number' || !(Math.fround(learningRate) > 0 && Math.fround(learningRate) < Infinity)) {
     throw new InputError('options', '`learningRate` must be a positive number');
   }
-  const share = typeof validation === 'object' && validation !== null ? 0 : validation;
+  const share = isLabelled(validation) ? 0 : (validation ?? 0);
   if (typeof share !== 'number' || !(share >= 0 && share < 1)) {
     throw new InputError('options', '`validation` must be a share below 1, or [examples, labels]');
   }
@@ -61,7 +62,7 @@ export function planFit(request: FitRequest, modelRate: number, earlierEpochs: n
   const isHeldOut = new Set(heldOut);
   const trained = all.filter((at) => !isHeldOut.has(at));
   const batchSize = Math.min(integerOption('batchSize', request.batchSize ?? 32, 1, MAX_BATCH), trained.length);
-  const first = mix(seed) + 1 + (request.seed === undefined ? earlierEpochs : 0);
+  const first = mix(seed) + 1 + ((request.seed ?? null) === null ? earlierEpochs : 0);
   return {
     epochs: integerOption('epochs', request.epochs ?? 1, 1, MAX_EPOCHS),
     batchSize,

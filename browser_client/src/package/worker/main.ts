@@ -7,6 +7,7 @@ import type { TrainerCommand } from '../../training/trainer';
 import { watchPolicy } from '../content_policy';
 import { LocalModel } from './local_model';
 import type { Call, Reply, ToWorker } from './messages';
+import { checkOptionNames } from './options';
 import { problemOf } from './problems';
 
 // `ort-training` needs another 3 MB, and only artifacts of early versions need `ort-training`.
@@ -19,9 +20,10 @@ const engines = byPreference(
 const reply = (message: Reply): void => self.postMessage(message);
 
 function serveModel(): void {
-  const model = new LocalModel(engines, (urls) =>
-    watchPolicy(self, urls, (message) => reply({ type: 'blocked', message })),
-  );
+  const model = new LocalModel(engines, {
+    watch: (urls) => watchPolicy(self, urls, (message) => reply({ type: 'blocked', message })),
+    describe: (about) => reply({ type: 'about', about }),
+  });
   let isInterrupted = false;
   const call: Call = {
     emit: (name, value) => reply({ type: 'event', name, value }),
@@ -34,6 +36,7 @@ function serveModel(): void {
     isInterrupted = data.type === 'interrupt';
     if (data.type === 'interrupt') return;
     try {
+      checkOptionNames(data.method, data.options);
       reply({ type: 'result', value: await model[data.method as keyof LocalModel](data.request as never, call) });
     } catch (error) {
       reply({ type: 'error', ...problemOf(error) });

@@ -1,4 +1,5 @@
 /** What a page and the worker of its `Model` send each other. The worker runs one call at a time. */
+import type { About } from '../api';
 
 /** An address, or files with their paths. A single file is a ZIP file. */
 export type Source = string | readonly (readonly [path: string, file: Blob])[];
@@ -17,10 +18,17 @@ export interface Converted {
   readonly labels: readonly number[];
 }
 
+/** `options` are the names of the options that the page gave, or false if it gave no object. */
 export type ToWorker =
-  { readonly type: 'call'; readonly method: string; readonly request: unknown } | { readonly type: 'interrupt' };
+  | {
+      readonly type: 'call';
+      readonly method: string;
+      readonly request: unknown;
+      readonly options: readonly string[] | false;
+    }
+  | { readonly type: 'interrupt' };
 
-type EventName = 'onProgress' | 'onStep' | 'onEpoch' | 'onAbout';
+export type EventName = 'onProgress' | 'onStep' | 'onEpoch';
 
 /** The arguments of a FedbusError. */
 export interface Problem {
@@ -31,6 +39,7 @@ export interface Problem {
 
 export type Reply =
   | { readonly type: 'event'; readonly name: EventName; readonly value: unknown }
+  | { readonly type: 'about'; readonly about: About }
   | { readonly type: 'result'; readonly value: unknown }
   | ({ readonly type: 'error' } & Problem)
   /** The page's Content-Security-Policy blocks something that the worker needs. */

@@ -14,7 +14,8 @@ const HINTS: Readonly<Record<string, string>> = {
   object_corrupt: "Copy the model's whole folder to the server again.",
   object_missing: FOLDER,
   object_unreachable: 'Check the connection. Another site must send `Access-Control-Allow-Origin`.',
-  weights: 'Give a file that `save` wrote for the same model.',
+  training: 'Load the model again, and report this if it happens again.',
+  weights: 'Give a file of `save`, or the `parameters.f32` of `fedbus model export`, for the same model.',
 };
 
 /** The page gets this as a FedbusError. It is a CheckError, so no other engine is tried. */

@@ -1,13 +1,14 @@
 /** Reads a model's outputs as predictions and scores, as agents/core/learning/task_types does. */
 import type { QuantitySpec } from '../../schemas/generated/manifest';
 import { bestGuesses, logSoftmax } from '../../training/own_examples';
+import { nearest } from '../../training/selection';
 import type { Evaluation, Prediction } from '../api';
 
 export class Scores {
   /** With a `quantity`, the classes are its levels. */
   constructor(
     private readonly classes: readonly string[],
-    private readonly quantity: QuantitySpec | null,
+    readonly quantity: QuantitySpec | null,
   ) {}
 
   /** Return the `top` most probable classes of an example. Outputs without a class do not count. */
@@ -35,6 +36,29 @@ export class Scores {
     const centre = mean(labels);
     const variance = mean(labels.map((label) => ((label - centre) / this.quantity!.deviation) ** 2));
     return { loss, accuracy: variance > 0 ? 1 - loss / variance : 0 };
+  }
+
+  /**
+   * Return the targets of a step towards these quantities: a weight for each level. A class would round a quantity to
+   * its level, and cut one beyond the last. With Lagrange's weights for three levels, the weighted mean of the levels is
+   * the quantity, and the weighted mean of the outputs is its negative squared error.
+   */
+  targetsOf(quantities: readonly number[]): Float32Array {
+    const count = this.classes.length;
+    const level = (at: number): number => Number(this.classes[at]);
+    const centre = (level(0) + level(count - 1)) / 2;
+    const inner = count > 2 ? [1 + nearest(this.classes.slice(1, -1).map(Number), centre)] : [];
+    const nodes = [0, ...inner, count - 1];
+    const targets = new Float32Array(quantities.length * count);
+    for (const [row, quantity] of quantities.entries()) {
+      for (const node of nodes) {
+        const factors = nodes
+          .filter((at) => at !== node)
+          .map((at) => (quantity - level(at)) / (level(node) - level(at)));
+        targets[row * count + node] = factors.reduce((product, factor) => product * factor);
+      }
+    }
+    return targets;
   }
 
   /** Return the estimate. Each output is its negative squared distance from a level, in standard deviations. */

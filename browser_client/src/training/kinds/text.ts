@@ -1,7 +1,7 @@
 /** Next-token prediction. An example is a window of token ids, and its label is the token that follows. */
 import { CheckError } from '../../schemas/checks';
 import { textOf } from '../../schemas/tokens';
-import type { OpenKind } from '../kind';
+import type { Exhibit, OpenKind } from '../kind';
 import { readTokens } from '../safetensors';
 import { argmax, plainBatches, predictBatchSize } from '../selection';
 
@@ -16,12 +16,15 @@ export const openKind: OpenKind = (model) => {
       if (!data.every((id) => id >= 0 && id < classes.length)) {
         throw new CheckError(`shard: a token is a number from 0 to ${classes.length - 1}`);
       }
-      const windows = Array.from({ length: count }, (_, at) => [...data.subarray(at * tokens, (at + 1) * tokens)]);
+      const windowAt = (at: number): number[] => [...data.subarray(at * tokens, (at + 1) * tokens)];
       // The model learns to predict the next token at every position.
-      const targets = (index: number, label: number): number[] => [...windows[index]!.slice(1), label];
+      const targets = (index: number, label: number): number[] => [...windowAt(index).slice(1), label];
       return {
         count,
-        exhibit: { type: 'windows', texts: windows.map((window) => textOf(window.map((id) => classes[id]!))) },
+        get exhibit(): Exhibit {
+          const texts = Array.from({ length: count }, (_, at) => textOf(windowAt(at).map((id) => classes[id]!)));
+          return { type: 'windows', texts };
+        },
         inputs: (start = 0, end = count) => Float32Array.from(data.subarray(start * tokens, end * tokens)),
         targets,
         batches: (chosen, task, spec) =>

@@ -1,7 +1,7 @@
 /** Classification of texts, such as messages. An example is a text as token ids, and its label is its class. */
 import { CheckError } from '../../schemas/checks';
 import { BYTES, PADDING } from '../../schemas/generated/constants';
-import type { OpenKind } from '../kind';
+import type { Exhibit, OpenKind } from '../kind';
 import { readTokens } from '../safetensors';
 import { argmax, plainBatches, predictBatchSize } from '../selection';
 
@@ -16,16 +16,19 @@ export const openKind: OpenKind = (model) => {
       if (!data.every((id) => id >= PADDING && id < vocabulary)) {
         throw new CheckError(`shard: a token is a number from 0 to ${vocabulary - 1}, or ${PADDING} after the text`);
       }
-      const texts = Array.from({ length: count }, (_, at) =>
-        [...data.subarray(at * tokens, (at + 1) * tokens)].filter((id) => id !== PADDING),
-      );
-      const decoder = new TextDecoder();
       return {
         count,
-        exhibit:
-          vocabulary === BYTES
-            ? { type: 'texts', texts: texts.map((ids) => decoder.decode(Uint8Array.from(ids)).replace(/\ufffd$/, '')) }
-            : { type: 'texts', tokens: texts },
+        get exhibit(): Exhibit {
+          const texts = Array.from({ length: count }, (_, at) =>
+            [...data.subarray(at * tokens, (at + 1) * tokens)].filter((id) => id !== PADDING),
+          );
+          if (vocabulary !== BYTES) return { type: 'texts', tokens: texts };
+          const decoder = new TextDecoder();
+          return {
+            type: 'texts',
+            texts: texts.map((ids) => decoder.decode(Uint8Array.from(ids)).replace(/\ufffd$/, '')),
+          };
+        },
         inputs: (start = 0, end = count) =>
           Float32Array.from(data.subarray(start * tokens, end * tokens), (id) => (id === PADDING ? padding : id)),
         batches: plainBatches,

@@ -1,0 +1,134 @@
+/** Trains a loaded model on a page's examples, with the engines, task types and features of a gateway's tasks. */
+import type { Engine } from '../../training/engine';
+import { Features, type FrozenLayers } from '../../training/features';
+import { sizeOf } from '../../training/manifest';
+import type { EpochResult, Evaluation } from '../api';
+import { type FitPlan, type FitRequest, isLabelled, planFit } from './fit_plan';
+import { atOnce, type Data, dataOf, inPasses, logitsFor } from './forward';
+import type { Loaded } from './load';
+import type { Call } from './messages';
+import { InputError } from './problems';
+
+/** 2 GiB for the results of the frozen layers, which `fit` computes once for all examples. */
+const MAX_FEATURE_BYTES = 2 ** 31;
+
+/** Examples with the inputs of the trained layers. */
+interface Prepared extends Data {
+  readonly features: Features;
+}
+
+/** Train, and return the result of each epoch. Throws InputError. */
+export async function fit(model: Loaded, request: FitRequest, call: Call): Promise<EpochResult[]> {
+  const { pool, job } = model;
+  const { manifest } = job;
+  const plan = planFit(request, manifest.optimizer.learning_rate, model.trainedEpochs);
+  const given = [request.training, request.validation].filter(isLabelled);
+  const most = Math.floor(MAX_FEATURE_BYTES / 4 / sizeOf(manifest.step!.features));
+  if (manifest.files.prefix && given.reduce((count, { examples }) => count + examples.length, 0) > most) {
+    throw new InputError('examples', `this model trains on at most ${most} examples at a time`, 'Give them in parts.');
+  }
+  await pool.choose({ ...job, batch: plan.batchSize });
+  const data = [await dataOf(model, request.training, call)];
+  if (given[1]) data.push(await dataOf(model, given[1], call).catch(aboutValidation));
+  const training = new Training(model, plan, data, call);
+  await pool.use(job, model.results, (engine, layers) => training.continueWith(engine, layers));
+  return training.results;
+}
+
+function aboutValidation(error: unknown): never {
+  throw error instanceof InputError
+    ? new InputError(error.code, `in \`validation\`, ${error.message}`, error.hint)
+    : error;
+}
+
+class Training {
+  readonly results: EpochResult[] = [];
+  /** The mean loss of each complete epoch. The last one may lack its validation. */
+  readonly #losses: number[] = [];
+
+  /** `data` are the training examples, and perhaps others for validation. */
+  constructor(
+    private readonly model: Loaded,
+    private readonly plan: FitPlan,
+    private readonly data: readonly Data[],
+    private readonly call: Call,
+  ) {}
+
+  /** Train the remaining epochs. If an engine fails, the next one continues after the last complete epoch. */
+  async continueWith(engine: Engine, layers: FrozenLayers | null): Promise<void> {
+    const { model, plan, results } = this;
+    await engine.begin(model.parameters, plan.learningRate);
+    const [training, other] = (await this.#prepare(engine, layers)) as [Prepared, Prepared?];
+    const held = other ? [...other.truths.keys()] : plan.heldOut;
+    for (let epoch = results.length; epoch < plan.epochs; epoch++) {
+      const loss = (this.#losses[epoch] ??= await this.#trainEpoch(engine, training, epoch));
+      const scores = held.length > 0 && { validation: await this.#validate(engine, other ?? training, held) };
+      results.push({ epoch: epoch + 1, loss, ...scores });
+      this.call.emit('onEpoch', results.at(-1));
+    }
+  }
+
+  /** Pass all examples through the frozen layers. */
+  async #prepare(engine: Engine, layers: FrozenLayers | null): Promise<Prepared[]> {
+    const { model, call } = this;
+    const total = this.data.reduce((sum, { shard }) => sum + shard.count, 0);
+    const prepared: Prepared[] = [];
+    let loaded = 0;
+    for (const data of this.data) {
+      const features = new Features(engine, layers, data.shard, atOnce(model), call.proceed);
+      await inPasses(model, data.shard.count, call, async (start, end) => {
+        await features.compute(start, end);
+        call.emit('onProgress', { loaded: (loaded += end - start), total });
+      });
+      prepared.push({ ...data, features });
+    }
+    return prepared;
+  }
+
+  /** Train one epoch, and return its mean loss. The model keeps the new parameters, also if the page interrupts. */
+  async #trainEpoch(engine: Engine, data: Prepared, epoch: number): Promise<number> {
+    const { model, plan, call } = this;
+    const batches = plan.batches(epoch);
+    let sum = 0;
+    const keepParameters = async (): Promise<void> => {
+      const parameters = await engine.parameters();
+      if (!Number.isFinite(sum) || !parameters.every(Number.isFinite)) {
+        throw new InputError('diverged', `the loss became infinite in epoch ${epoch + 1}, whose steps were undone`);
+      }
+      model.parameters = parameters;
+      model.trainedEpochs += 1;
+    };
+    for (const [at, indices] of batches.entries()) {
+      await call.proceed().catch(async (interrupted: unknown) => {
+        if (at > 0) await keepParameters();
+        throw interrupted;
+      });
+      const loss = await this.#step(engine, data, indices);
+      sum += loss * indices.length;
+      if (!Number.isFinite(loss)) break;
+      call.emit('onStep', { step: epoch * batches.length + at + 1, steps: plan.epochs * batches.length, loss });
+    }
+    await keepParameters();
+    return sum / plan.trained.length;
+  }
+
+  #step(engine: Engine, { shard, truths, features }: Prepared, indices: readonly number[]): Promise<number> {
+    const { scores } = this.model;
+    const targets = indices.flatMap((index) => shard.targets?.(index, truths[index]!) ?? truths[index]!);
+    const inputs = features.ofExamples(indices);
+    return scores.quantity === null
+      ? engine.trainStep(inputs, targets)
+      : engine.trainTowards!(inputs, scores.targetsOf(targets));
+  }
+
+  async #validate(engine: Engine, data: Prepared, indices: readonly number[]): Promise<Evaluation> {
+    const { model } = this;
+    const truths = indices.map((index) => data.truths[index]!);
+    const results: Evaluation[] = [];
+    await inPasses(model, indices.length, this.call, async (start, end) => {
+      const outputs = await logitsFor(model, engine, data.features.ofExamples(indices.slice(start, end)), end - start);
+      for (const logits of outputs) results.push(model.scores.compare(logits, truths[results.length]!));
+    });
+    return model.scores.combine(results, truths);
+  }
+}

@@ -1,0 +1,107 @@
+/** Loads a `Model`: reads its files, chooses an engine, and opens the model with it. */
+import { withRetries } from '../../objects/requests';
+import { MemoryResults } from '../../objects/results';
+import { TOKENIZER } from '../../schemas/generated/constants';
+import { EngineChoiceError, type Engines } from '../../training/choice';
+import { EnginePool, type Job } from '../../training/engine_pool';
+import { type TaskType, taskTypeOf } from '../../training/kind';
+import { filesOf, inputShape, offered } from '../../training/manifest';
+import { poolOptions } from '../../training/serve';
+import type { EngineSettings } from '../../training/trainer';
+import type { About, Progress } from '../api';
+import { Converter, inputOf, quantityOf } from './examples';
+import type { Call, Source } from './messages';
+import { ModelFiles, TRAINABLE, waitBriefly } from './model_files';
+import { classesOf } from './options';
+import { InputError } from './problems';
+import { Scores } from './scores';
+import { type Origin, WeightFiles } from './weights';
+
+export interface LoadRequest {
+  readonly source: Source;
+  readonly classes: readonly string[] | undefined;
+  /** The model takes the largest of the thread counts. */
+  readonly settings: Omit<EngineSettings, 'threads'> & { readonly threads: readonly number[] };
+}
+
+/** A loaded model. Only `parameters` and `trainedEpochs` change. */
+export interface Loaded {
+  readonly files: ModelFiles;
+  readonly job: Job;
+  readonly pool: EnginePool;
+  readonly taskType: TaskType;
+  readonly classes: readonly string[];
+  readonly converter: Converter;
+  readonly scores: Scores;
+  readonly weightFiles: WeightFiles;
+  /** What the frozen layers computed in earlier calls. It is never written to the device. */
+  readonly results: MemoryResults;
+  parameters: Float32Array<ArrayBuffer>;
+  trainedEpochs: number;
+}
+
+/** Load a model. `describe` is called now, and whenever another engine takes over. Throws InputError. */
+export async function load(
+  request: LoadRequest,
+  engines: Engines,
+  describe: (about: About) => void,
+  call: Call,
+): Promise<Loaded> {
+  const settings = { ...request.settings, threads: Math.max(...request.settings.threads) };
+  const onProgress = (bytes: Progress): void => call.emit('onProgress', bytes);
+  let isDownloaded = false;
+  const files = await ModelFiles.open(request.source, settings.cacheBytes, (bytes) => {
+    isDownloaded = true;
+    onProgress(bytes);
+  });
+  const { manifest } = files;
+  if (![...engines.values()].some(({ opens }) => opens in offered(manifest))) {
+    const hint = 'Build it again with `fedbus artifacts build`.';
+    throw new InputError('engine_unavailable', "only the gateway's own page can train this model", hint);
+  }
+  const classes = classesOf(manifest, request.classes);
+  const taskType = taskTypeOf(manifest)(manifest.model);
+  let missing: string | undefined;
+  const retry = <T>(work: () => Promise<T>, url: string): Promise<T> =>
+    withRetries(work, waitBriefly).catch(() => Promise.reject(new Error(`${(missing = url)} did not load`)));
+  const pool = new EnginePool({ ...poolOptions(settings, engines), retry }, files, (event) => {
+    if (event.type !== 'ready') return;
+    const usesGpu = event.engine.includes('webgpu');
+    const isLimited = !usesGpu && !crossOriginIsolated;
+    describe({
+      name: manifest.name,
+      input: inputOf(manifest),
+      shape: inputShape(manifest.model),
+      classes,
+      engine: event.engine,
+      threads: usesGpu ? 1 : settings.threads,
+      reason: event.reason + (isLimited ? '; more threads need a cross-origin isolated page' : ''),
+    });
+  });
+  const job = { artifacts: manifest.name, manifest, batch: 1 };
+  const own = [manifest.files[TRAINABLE]!, manifest.files[TOKENIZER] ?? []].flat();
+  const open = async (): Promise<Uint8Array[]> => {
+    if (settings.engine === '' && (await pool.choose(job)).name !== 'ort-wasm') await pool.measure();
+    const needed = [...own, ...filesOf(manifest, (await pool.choose(job)).maker.opens).values()];
+    const [contents] = await files.reporting(needed, isDownloaded ? () => undefined : onProgress, () =>
+      Promise.all([Promise.all(own.map((file) => files.get(file))), pool.open(job)]),
+    );
+    return contents;
+  };
+  const [trainable, tokenizer] = await open().catch((error: unknown) => {
+    throw error instanceof EngineChoiceError && missing ? new InputError('files', `${missing} did not load`) : error;
+  });
+  return {
+    files,
+    job,
+    pool,
+    taskType,
+    classes,
+    converter: new Converter(manifest, classes, async () => tokenizer!),
+    scores: new Scores(classes, quantityOf(manifest)),
+    weightFiles: new WeightFiles(manifest, (JSON.parse(files.json) as { base?: Origin }).base ?? {}),
+    results: new MemoryResults(),
+    parameters: new Float32Array(trainable!.slice().buffer),
+    trainedEpochs: 0,
+  };
+}

@@ -1,0 +1,88 @@
+/** Reads what a model comes from: a static web server, or a ZIP file. */
+import { unzipSync } from 'fflate';
+import { ObjectError } from '../../objects/store';
+import type { Progress } from '../api';
+import { InputError } from './problems';
+
+/** 2 GiB. Browsers allocate no larger array, and a ZIP file is read as a whole. */
+export const MAX_FILE_BYTES = 2 ** 31 - 1;
+/** Milliseconds that a server may stay silent. */
+const SILENCE_MS = 30_000;
+
+type Bytes = Uint8Array<ArrayBuffer>;
+/** Paths, each with a function that returns its file. */
+export type Entries = readonly (readonly [path: string, read: () => Blob])[];
+
+/** Many servers answer with their start page if a file is missing. No file of a model is a web page. */
+const isWebPage = ({ headers }: Response): boolean => /^text\/html/i.test(headers.get('content-type') ?? '');
+
+/** Download a file whose digest is not known. Throws InputError. */
+export async function download(url: string, onProgress: (bytes: Progress) => void = () => undefined): Promise<Blob> {
+  const silent = new AbortController();
+  const within = <T>(answer: Promise<T>): Promise<T> => {
+    const timer = setTimeout(() => silent.abort(), SILENCE_MS);
+    return answer
+      .catch(() => Promise.reject(new InputError('object_unreachable', `${url} did not load`)))
+      .finally(() => clearTimeout(timer));
+  };
+  const response = await within(fetch(url, { cache: 'no-cache', signal: silent.signal }));
+  const { ok, status, headers, body } = response;
+  if (status >= 500) throw new InputError('object_unreachable', `${url} did not load (status ${status})`, 'Try again.');
+  if (!ok) throw new InputError('object_missing', `${url} is missing (status ${status})`);
+  const size = Number(headers.get('content-length'));
+  const parts: Bytes[] = [];
+  const reader = body?.getReader();
+  let loaded = 0;
+  for (let part; reader && !(part = await within(reader.read())).done; parts.push(part.value)) {
+    loaded += part.value.length;
+    if (Math.max(size, loaded) > MAX_FILE_BYTES) throw new InputError('model_too_large', `${url} is larger than 2 GiB`);
+    if (loaded < size) onProgress({ loaded, total: size });
+  }
+  const file = new Blob(parts);
+  if (isWebPage(response) && /^\s*</.test(await file.slice(0, 100).text())) {
+    throw new InputError('object_missing', `${url} is missing (the server sends a web page instead)`);
+  }
+  onProgress({ loaded, total: loaded });
+  return file;
+}
+
+/**
+ * Fetch a file of `size` bytes for an ObjectStore. The store takes a short answer for a lost connection and tries again,
+ * which does not help if the server has another file. So the body of such an answer fails with ObjectError.
+ */
+export async function fetchWhole(url: string, init: RequestInit | undefined, size: number): Promise<Response> {
+  const response = await fetch(url, init);
+  if (response.status !== 200 || response.body === null) return response;
+  let loaded = 0;
+  const check = (isWrong: boolean): void => {
+    if (isWrong) throw new ObjectError(isWebPage(response) ? 'object_missing' : 'object_corrupt', url);
+  };
+  const counted = new TransformStream<Bytes, Bytes>({
+    transform(part, next) {
+      check((loaded += part.length) > size);
+      next.enqueue(part);
+    },
+    flush: () => check(loaded < size),
+  });
+  return new Response(response.body.pipeThrough(counted));
+}
+
+/** Return the files in a ZIP file. Throws InputError. */
+export async function unzip(zip: Blob): Promise<Entries> {
+  if (zip.size > MAX_FILE_BYTES)
+    throw new InputError('model_too_large', 'the ZIP file is larger than 2 GiB', 'Load its folder.');
+  const bytes = new Uint8Array(await zip.arrayBuffer());
+  const unpack = (filter: (file: { name: string; originalSize: number }) => boolean): Record<string, Uint8Array> => {
+    try {
+      return unzipSync(bytes, { filter });
+    } catch {
+      throw new InputError('model_invalid', 'the file is not a ZIP file, or is damaged');
+    }
+  };
+  const paths: string[] = [];
+  unpack(({ name, originalSize }) => {
+    if (originalSize <= MAX_FILE_BYTES) paths.push(name);
+    return false;
+  });
+  return paths.map((path) => [path, () => new Blob([unpack(({ name }) => name === path)[path] as Bytes])]);
+}

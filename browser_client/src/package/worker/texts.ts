@@ -1,0 +1,88 @@
+/** Converts a page's texts into token ids: the start of a text to classify, or the end of a text to continue. */
+import { BYTES, PADDING, TOKENIZER } from '../../schemas/generated/constants';
+import type { Manifest, TextClassifierSpec, TextSpec } from '../../schemas/generated/manifest';
+import type { Ref } from '../../schemas/generated/protocol';
+import { type Encoder, encodeBytes, encoderOf } from '../../texts/encode';
+import { repaired } from '../../texts/repairs';
+import type { Rows } from '../../training/safetensors';
+import { InputError } from './problems';
+
+/** A text, or its token ids. */
+export type Text = string | ArrayLike<number>;
+
+/** Characters of a text that are read for each token. Tokens are shorter, and encoding a whole book would take long. */
+const CHARACTERS_PER_TOKEN = 64;
+/** Texts that are encoded before the page can interrupt. */
+const AT_ONCE = 100;
+
+export class Texts {
+  #encoder: Encoder | null = null;
+
+  /** `read` returns a file of the manifest. */
+  constructor(
+    private readonly manifest: Manifest,
+    private readonly read: (file: Ref) => Promise<Uint8Array>,
+  ) {}
+
+  /** Return the ids of each text, cut or padded for the model. Throws InputError. */
+  async rows(texts: readonly Text[], proceed: () => Promise<void>): Promise<Rows<Int32Array>> {
+    const size = this.#model.tokens;
+    const data = new Int32Array(texts.length * size).fill(PADDING);
+    const encode = texts.some((text) => typeof text === 'string') ? await this.#encode() : null;
+    for (const [index, text] of texts.entries()) {
+      if (index % AT_ONCE === 0) await proceed();
+      const ids = typeof text === 'string' ? this.#idsOf(text, encode) : this.#checked(Array.from(text), index);
+      if (!this.#classifies && ids.length < size) {
+        const message = `the model continues ${size} tokens, and example ${index} has ${ids.length}`;
+        throw new InputError('examples', message, 'Give more text.');
+      }
+      data.set(this.#classifies ? ids.slice(0, size) : ids.slice(-size), index * size);
+    }
+    return { count: texts.length, size, data };
+  }
+
+  /** Return the ids of a label that is not the name of a class. There are none if the model has no tokenizer. */
+  async idsOfLabel(label: string): Promise<readonly number[]> {
+    if (this.#model.classes.includes(label)) return [];
+    return (await this.#encode())?.(label.slice(0, CHARACTERS_PER_TOKEN), Infinity) ?? [];
+  }
+
+  get #model(): TextSpec | TextClassifierSpec {
+    return this.manifest.model as TextSpec | TextClassifierSpec;
+  }
+
+  get #classifies(): boolean {
+    return 'vocabulary' in this.#model;
+  }
+
+  get #vocabulary(): number {
+    const model = this.#model;
+    return 'vocabulary' in model ? model.vocabulary : model.classes.length;
+  }
+
+  /** Return the model's encoder, or null if only the model's author knows its tokens. */
+  async #encode(): Promise<Encoder | null> {
+    const tokenizer = this.manifest.files[TOKENIZER];
+    if (!tokenizer) return this.#vocabulary === BYTES ? encodeBytes : null;
+    const json = async (): Promise<string> => repaired(new TextDecoder().decode(await this.read(tokenizer)));
+    return (this.#encoder ??= await encoderOf(await json(), this.#classifies));
+  }
+
+  #idsOf(text: string, encode: Encoder | null): readonly number[] {
+    if (encode === null) {
+      const hint = 'Give arrays of token ids, or build the model with `fedbus.Text(..., tokenizer=FILE)`.';
+      throw new InputError('examples', 'the model has no tokenizer, and its tokens are not bytes', hint);
+    }
+    const { tokens } = this.#model;
+    const most = CHARACTERS_PER_TOKEN * tokens;
+    return this.#classifies ? encode(text.slice(0, most), tokens) : encode(text.slice(-most), Infinity);
+  }
+
+  #checked(ids: readonly number[], index: number): readonly number[] {
+    const count = this.#vocabulary;
+    const at = ids.findIndex((id) => !(Number.isInteger(id) && id >= 0 && id < count));
+    if (at < 0) return ids;
+    const message = `value ${at} of example ${index} is not a token id from 0 to ${count - 1}`;
+    throw new InputError('examples', message, 'Give a string, or its token ids without padding.');
+  }
+}

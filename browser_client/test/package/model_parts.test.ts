@@ -1,0 +1,109 @@
+import { readFileSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
+import { Converter } from '../../src/package/worker/examples';
+import { withUnused } from '../../src/package/worker/export';
+import { type FitRequest, planFit } from '../../src/package/worker/fit_plan';
+import { checkOptionNames, classesOf } from '../../src/package/worker/options';
+import { Scores } from '../../src/package/worker/scores';
+import { WeightFiles } from '../../src/package/worker/weights';
+import { parseManifest } from '../../src/training/manifest';
+import { writeWeights } from '../../src/training/safetensors';
+
+const PERCEPTRON = parseManifest(readFileSync(new URL('../../../artifacts/perceptron/manifest.json', import.meta.url)));
+
+describe('the plan of a training', () => {
+  const plan = (options: Partial<FitRequest>, count = 10, earlier = 0): ReturnType<typeof planFit> =>
+    planFit({ training: { examples: Array<string>(count).fill(''), labels: [] }, ...options }, 0.03, earlier);
+
+  test('each epoch has every example that is not held out, in a new order', () => {
+    const { batches, heldOut } = plan({ validation: 0.3, batchSize: 4 });
+    expect(batches(0).map(({ length }) => length)).toEqual([4, 3]);
+    expect([...batches(1).flat(), ...heldOut].sort()).toEqual([...Array(10).keys()]);
+    expect(batches(1)).not.toEqual(batches(0));
+  });
+
+  test('a later call holds out the same examples, and continues the orders unless it has a seed', () => {
+    const [first, later] = [plan({ validation: 0.2 }), plan({ validation: 0.2 }, 10, 3)];
+    expect([later.heldOut, later.batches(0)]).toEqual([first.heldOut, first.batches(3)]);
+    expect(plan({ seed: 5 }, 10, 3).batches(0)).toEqual(plan({ seed: 5 }).batches(0));
+  });
+
+  test.each([
+    ['epochs', 1, 0],
+    ['epochs', 1e6, 1e6 + 1],
+    ['batchSize', 1, 0.5],
+    ['batchSize', 1e6, 1e6 + 1],
+    ['seed', 0, -1],
+    ['seed', 2 ** 32 - 1, 2 ** 32],
+    ['learningRate', 1e-45, 1e-46],
+    ['learningRate', 3e38, 4e38],
+    ['validation', 0, -0.1],
+    ['validation', 0.94, 0.95],
+    ['shuffle', false, 'false'],
+  ])('%s may be %s, but not %s', (name, accepted, refused) => {
+    expect(plan({ [name]: accepted }).trained).not.toEqual([]);
+    expect(() => plan({ [name]: refused })).toThrow(name);
+  });
+});
+
+test.each([
+  ['n_epochs', 'Write `epochs`.'],
+  ['onEpochEnd', 'Write `onEpoch`.'],
+  ['onBatchEnd', 'Write `onStep`.'],
+  ['optimizer', '`fedbus artifacts build` sets it.'],
+  ['constructor', expect.stringContaining('Its options are batchSize, epochs') as string],
+])('the hint for the option %s says what to do', (name, hint) => {
+  expect(() => checkOptionNames('fit', ['epochs', name])).toThrow(expect.objectContaining({ code: 'options', hint }));
+});
+
+test('classes are from two names to one for each output, with at most 200 characters', () => {
+  for (const names of [['a', 'b'.repeat(200)], [...'abcdefghij']]) expect(classesOf(PERCEPTRON, names)).toEqual(names);
+  for (const names of [['a'], ['a', 'a'], ['a', ' '], ['a', 'b'.repeat(201)], [...'abcdefghijk']]) {
+    expect(() => classesOf(PERCEPTRON, names)).toThrow('classes');
+  }
+});
+
+test('unused outputs get names that differ from all others', () => {
+  expect(withUnused(['c', 'unused 2'], ['a', 'b', 'c', 'unused 3', 'e'])).toEqual([
+    'c',
+    'unused 2',
+    'unused 3',
+    'unused 4',
+    'e',
+  ]);
+});
+
+test('a number is an index, unless another class has it as its name', async () => {
+  const labels = (classes: string[], given: (string | number)[]): Promise<number[]> =>
+    new Converter(PERCEPTRON, classes, Promise.reject).labels({ examples: given.map(String), labels: given });
+  expect(await labels(['0', '1', 'x'], [1, '0', 2, 'x'])).toEqual([1, 0, 2, 2]);
+  await expect(labels(['1', '2'], [1])).rejects.toThrow('the class "1" has the index 0');
+});
+
+test('more than 1 GiB of images is refused before any is read', async () => {
+  const model = { image_size: 1024, channels: 1, mean: [0], std: [1], classes: ['a', 'b'] };
+  const converter = new Converter({ ...PERCEPTRON, model }, model.classes, Promise.reject);
+  const shard = (count: number): Promise<unknown> => converter.shard(Array(count).fill(''), Promise.reject);
+  await expect(shard(1025)).rejects.toThrow('1025 examples are more than 1024');
+  await expect(shard(1024)).rejects.toThrow('example 0 is not one');
+});
+
+test.each([-30, 0, 7.5, 40, 500])('the targets of the quantity %d give its exact squared error', (quantity) => {
+  const levels = [0, 1, 2, 15, 40];
+  const targets = new Scores(levels.map(String), { mean: 10, deviation: 5 }).targetsOf([quantity]);
+  const weighted = (of: (level: number) => number): number =>
+    levels.reduce((sum, level, at) => sum + targets[at]! * of(level), 0);
+  expect(weighted((level) => level)).toBeCloseTo(quantity, 2);
+  expect(weighted((level) => (level - 3) ** 2) / (quantity - 3) ** 2).toBeCloseTo(1, 5);
+});
+
+test.each(['model.q.weight', 'q.weight', 'base_model.model.q.weight', 'query.weight'])(
+  'a weight of a text classifier is read under the name %s',
+  (name) => {
+    const tensor = { name: 'model.q.weight', shape: [2], offset: 0 };
+    const model = { tokens: 4, vocabulary: 9, padding: 0, classes: ['a', 'b'] };
+    const manifest = { ...PERCEPTRON, model, trainable: [tensor], trainable_count: 2 };
+    const files = new WeightFiles(manifest, { tensors: { 'query.weight': tensor.name } });
+    expect([...files.read(writeWeights([{ ...tensor, name }], Float32Array.of(1, 2)))]).toEqual([1, 2]);
+  },
+);
