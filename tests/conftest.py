@@ -7,6 +7,7 @@ import fcntl
 import gc
 import os
 import sys
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar, overload
@@ -86,6 +87,8 @@ def pytest_collection() -> None:
 
 def pytest_collection_finish() -> None:
     gc.freeze()
+    # Exports and simulations create objects so fast that Python's default of 700 has it search for garbage constantly.
+    gc.set_threshold(20_000)
     gc.enable()
     if "torch" in sys.modules:
         import tests.quiet_torch  # noqa: F401
@@ -172,8 +175,10 @@ async def wait_for(condition: Callable[[], Awaitable[T] | T], *, within_s: float
     """Poll until ``condition`` returns a true value, and return that. Fails the test after ``within_s`` seconds."""
     async with asyncio.timeout(within_s):
         while True:
+            asked_at = time.monotonic()
             found = condition()
             value = await found if isinstance(found, Awaitable) else found
             if value:
                 return value
-            await asyncio.sleep(0.01)
+            # A costly condition, such as a command, must leave the CPUs to the processes that it waits for.
+            await asyncio.sleep(0.01 + min(2 * (time.monotonic() - asked_at), 1.0))

@@ -15,12 +15,15 @@ from tests.browser.system import TOKEN
 
 @contextlib.asynccontextmanager
 async def tab(
-    context: BrowserContext, url: str, query: str, view: str = "train", *, token: str = TOKEN
+    context: BrowserContext, url: str, query: str, view: str = "train", *, token: str = TOKEN, tunes: bool = False
 ) -> AsyncIterator[Page]:
     """Open a view of the dashboard in a tab.
 
     The test fails at the end of the block if the page threw an error or violated its content security policy. An
     exception inside the block gets a note with the page's content.
+
+    The tab trains with one thread, unless the query has ``threads``. With ``tunes``, it measures which number of
+    threads is fastest, which loads the engine once for each number.
     """
     page = await context.new_page()
     problems: list[str] = []
@@ -32,8 +35,9 @@ async def tab(
     page.on("console", lambda message: log.append(message.text))
     page.on("requestfailed", lambda request: log.append(f"{urlsplit(request.url).path} failed: {request.failure}"))
     page.on("crash", lambda _: log.append("crashed"))
+    threads = "" if tunes or "threads=" in query else "&threads=1"
     try:
-        await page.goto(f"{url}/?{query}#/{view}?token={token}")
+        await page.goto(f"{url}/?{query}{threads}#/{view}?token={token}")
         yield page
     except Exception as error:
         error.add_note(f"{query} showed: {await shown(page)}\nand logged: {problems + log}")

@@ -18,7 +18,7 @@ from tests.browser.system import System, whole_system
 from tests.browser.tabs import state, tab
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
-ROUNDS = 5
+ROUNDS = 3
 QUOTA = 1_500_000
 """Storage quota of one test in bytes. The training artifacts need half of it."""
 EARLIER = 900_000

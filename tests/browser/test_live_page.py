@@ -196,7 +196,7 @@ async def test_a_users_own_images_are_trained_on_and_never_leave_the_browser(
         page.on("websocket", listen)
         page.on("request", lambda request: sent.extend(request.url.encode() + (request.post_data_buffer or b"")))
         await system.start("private", users=2, rounds=2)
-        await page.goto(f"{url}/?client=own#/train/own?token={await admin(system)}")
+        await page.goto(f"{url}/?client=own&threads=1#/train/own?token={await admin(system)}")
         files = [{"name": f"{seed}.png", "mimeType": "image/png", "buffer": a_picture(seed)} for seed in range(3)]
         await page.locator("#own input[type=file]").set_input_files(files)  # type: ignore[arg-type]
         await expect(page.locator("#own small").first).to_contain_text(re.compile(r"\w+ \d+%"))

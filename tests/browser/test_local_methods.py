@@ -85,7 +85,7 @@ async def test_a_tab_and_a_native_client_get_the_model_of_the_simulation(
     settings = config_of(method)
     context = await chromium.new_context()
     context.set_default_timeout(WAIT_MS)
-    async with system.gateway() as url, tab(context, url, f"client=tab-{method}&autostart=1&threads=1") as page:
+    async with system.gateway() as url, tab(context, url, f"client=tab-{method}&autostart=1") as page:
         await state(page, "waiting")
         objects = ClientObjects(Address(url, TOKEN), tmp_path)
         trainer = PatientTrainer(objects)

@@ -269,7 +269,7 @@ async def test_a_tab_reports_its_speed_and_uses_the_fastest_number_of_threads(
 ) -> None:
     token, record = new_token("admin", note="test")
     await system.bus.tokens.put(record)
-    async with system.gateway() as url, tab(context, url, "client=tab-1&autostart=1") as page:
+    async with system.gateway() as url, tab(context, url, "client=tab-1&autostart=1", tunes=True) as page:
         await state(page, "waiting")
         await expect(page.locator("#facts")).to_contain_text(re.compile(r"2 threads: [\d.]+ GFLOP/s"))
         async with httpx.AsyncClient(headers={"Authorization": f"Bearer {token}"}) as http:

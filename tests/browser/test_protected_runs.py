@@ -113,7 +113,7 @@ async def test_a_protected_run_without_noise_has_the_models_of_the_plain_run(
     setup: Setup, context: BrowserContext
 ) -> None:
     await setup.start("masked", rounds=2, max_update_norm=0.5, protection=SMALL)
-    async with tab(context, setup.url, "client=a&threads=1") as page:
+    async with tab(context, setup.url, "client=a") as page:
         terms, sent = page.locator("#privacy"), record_messages(page)
         await expect(terms).to_contain_text("The operator and the helper north would have to work together")
         await expect(terms).to_contain_text(f"{setup.pin.replace(':', ' ')} The operator names this helper")
@@ -135,7 +135,7 @@ async def test_a_protected_run_without_noise_has_the_models_of_the_plain_run(
 @pytest.mark.large
 async def test_a_tab_refuses_runs_until_the_person_changes_their_demands(setup: Setup, context: BrowserContext) -> None:
     await setup.start("plain")
-    async with tab(context, setup.url, "client=a&threads=1", token=f"{TOKEN}&protected=1") as page:
+    async with tab(context, setup.url, "client=a", token=f"{TOKEN}&protected=1") as page:
         terms, problem, sent = page.locator("#privacy"), page.locator("#problem"), record_messages(page)
         await expect(terms).to_contain_text("the server sees your update")
         await page.locator("#start").click()
@@ -189,8 +189,8 @@ async def test_two_tabs_use_own_examples_no_more_often_than_one_user_counts(
 ) -> None:
     await setup.start("masked", users=20, rounds=4, fraction=0.5, protection={"helpers": HELPERS, "force": True})
     async with (
-        tab(context, setup.url, "client=a&threads=1", "train/own", token=f"{TOKEN}&helpers={setup.pin}") as first,
-        tab(context, setup.url, "client=b&threads=1", "train/own") as second,
+        tab(context, setup.url, "client=a", "train/own", token=f"{TOKEN}&helpers={setup.pin}") as first,
+        tab(context, setup.url, "client=b", "train/own") as second,
     ):
         sent = [record_messages(page) for page in (first, second)]
         for page in (first, second):

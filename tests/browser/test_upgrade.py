@@ -71,9 +71,9 @@ async def test_a_tab_reloads_when_an_upgraded_gateway_refuses_it_and_goes_on_tra
             await page.click("#start")
             await state(page, "waiting")
         monkeypatch.setattr(presence, "PROTOCOL_VERSION", PROTOCOL_VERSION + 1)
-        await page.route(f"{url}/?client=left", answer_with_new_page)
+        await page.route(f"{url}/?client=left*", answer_with_new_page)
         await stack.enter_async_context(system.gateway(port=urlsplit(url).port))
-        await system.start("shop", users=1)
+        await system.start("shop", users=1, images=2)
         events = await system.events_until("shop", RunFinished)
     assert [event.client for event in events if isinstance(event, UpdateSubmitted)] == ["left"]
 
@@ -97,7 +97,7 @@ async def test_a_tab_whose_files_an_upgrade_replaced_loads_the_new_page(
         replace(system.page)
         async with page.expect_event("domcontentloaded"):
             await page.click("#start")
-        await system.start("shop", users=1)
+        await system.start("shop", users=1, images=2)
         events = await system.events_until("shop", RunFinished)
         assert [event.client for event in events if isinstance(event, UpdateSubmitted)] == ["left"]
 
