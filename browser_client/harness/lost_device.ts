@@ -23,7 +23,8 @@ export async function loseDevice(objects: ObjectStore, task: Task, wasmFolder: s
     if (event.type === 'progress' && event.progress.phase === 'train')
       devices.splice(0).forEach((device) => device.destroy());
   });
-  await runner.run('lease', task);
+  // The JSON of a task omits an empty state, which the page's client fills in when it reads the message.
+  await runner.run('lease', { ...task, state: task.state ?? null });
   const last = events.at(-1)!;
   return {
     reasons: events.flatMap((event) => (event.type === 'ready' ? [event.reason] : [])),

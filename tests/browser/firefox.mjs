@@ -20,7 +20,8 @@ for (const [index, view] of views.entries()) {
     'document.querySelector("h1")?.textContent && !document.body.innerText.includes("Loading the run")',
   );
   if (index === views.length - 1) {
-    await page.click('#start');
+    // A locator waits until the button is enabled, which it is not while the page loads its code for training.
+    await page.locator('#start').click();
     await page.waitForFunction('document.querySelector("#client dd")?.textContent >= 3', { timeout: 120_000 });
   }
   await page.screenshot({ path: join(folder, `firefox-${index}.png`) });

@@ -156,11 +156,11 @@ async def test_a_task_whose_graphics_card_is_lost_ends_on_the_cpu_with_the_same_
     recorded = cases["vectors"].recorded
     (usual,) = await harness(chromium_with_gpu, harness_page, recorded, engine="ort-wasm")
     answer = await harness(chromium_with_gpu, harness_page, recorded, lose_device=True)
+    assert answer["last"]["type"] == "done", answer["last"]
     first, last = answer["reasons"]
     assert first == "ort-webgpu: it was requested"
     assert last.startswith("ort-wasm")
     assert "the GPU was lost" in last
-    assert answer["last"]["type"] == "done"
     assert answer["last"]["delta"] == usual["delta"]
 
 
