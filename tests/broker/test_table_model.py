@@ -21,7 +21,7 @@ from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import SCHEMA_NAME
-from fedbus.data.tables.schema import TableSchema
+from fedbus.data.tables.schema import SchemaFile, schema_file
 from tests.builders import config
 from tests.unit.agents.tools.analysis.test_table_usage import CLASSES, GERMAN, predictions, prepare_table, table
 
@@ -39,7 +39,8 @@ async def test_the_program_of_an_exported_model_runs_without_fedbus(bus: Bus, un
     async with fetched_model(bus, started, None) as model:
         write_model(model, out)
 
-    assert TableSchema.model_validate_json((out / SCHEMA_NAME).read_bytes()) == prepared.manifests[0].table
+    users = prepared.manifests[0]
+    assert SchemaFile.model_validate_json((out / SCHEMA_NAME).read_bytes()) == schema_file(users.table, users.scaling)
     card = (out / "README.md").read_text()
     assert re.search(r"\| pay\\\|month \| \d+\.\d+ \| \d+\.\d+ \|", card)
     (program,) = re.findall(r"```python\n(.*?)```", card, re.DOTALL)

@@ -51,6 +51,8 @@ async def test_photos_without_labels_can_be_trained_on(
     for variable, value in {"HF_HUB_CACHE": "hub", "XDG_CACHE_HOME": "cache"}.items():
         monkeypatch.setenv(variable, str(tmp_path / value))
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+    # A labeller with random weights is never sure.
+    monkeypatch.setenv("FEDBUS_LABELLER_MIN_PROBABILITY", "0")
     monkeypatch.delenv("OPENAI_API_KEY", raising=False)
     async with (
         serving(bus, tmp_path, join_token=JOIN, data_dir=tmp_path / "data") as gateway,
