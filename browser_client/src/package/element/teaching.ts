@@ -90,7 +90,10 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
       });
       signal.addEventListener('abort', () => model.close());
       const initial = await model.save();
-      build(model.about);
+      const { input, classes, shape } = model.about;
+      // The classes of a model that estimates a quantity are its levels, and only a prediction shows that.
+      const sample = input === 'vectors' ? await model.predict([new Float32Array(shape[0]!)]) : [];
+      build({ input, classes: sample[0]?.[0]?.value === undefined ? classes : [] });
       set({ phase: 'ready' });
       return { model, initial };
     };
