@@ -21,13 +21,20 @@ import termios
 from collections.abc import AsyncIterator, Awaitable, Callable
 from fcntl import ioctl
 from pathlib import Path
+from urllib.parse import urljoin
 
 from PIL import Image, ImageOps
 from playwright.async_api import Page, async_playwright, expect
 from rich.console import Console
 from rich.terminal_theme import SVG_EXPORT_THEME
 from rich.text import Text
+from starlette.applications import Starlette
+from starlette.responses import HTMLResponse
+from starlette.routing import Mount, Route
+from starlette.staticfiles import StaticFiles
 
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.web import listening, serving
 from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW
 from fedbus.agents.tools.system.chromium import find_chromium
 
@@ -48,6 +55,8 @@ LEAKS = {"leak": ("--name", "plain"), "leak_protected": ("--name", "protected", 
 
 OWN = ("trouser", "sneaker", "bag", "coat", "ankle boot")
 """Classes of the images that a visitor of the dashboard adds in one of the views."""
+TAUGHT = ("dress", "sneaker", "bag")
+"""Classes that a visitor of another site teaches a model."""
 
 
 class Fedbus:
@@ -97,8 +106,8 @@ class Fedbus:
 
 
 @contextlib.asynccontextmanager
-async def running() -> AsyncIterator[tuple[Fedbus, str]]:
-    """Start fedbus with three finished runs and an open one, and yield it with the dashboard's address."""
+async def started(clients: str, **variables: str) -> AsyncIterator[Fedbus]:
+    """Start fedbus in a temporary folder, with these further environment variables."""
     with tempfile.TemporaryDirectory() as folder:
         fedbus = Fedbus(Path(folder))
         up = await asyncio.create_subprocess_exec(
@@ -112,24 +121,32 @@ async def running() -> AsyncIterator[tuple[Fedbus, str]]:
                 "--nats-port",
                 "0",
                 "--clients",
-                "native:2",
+                clients,
             ),
             cwd=folder,
+            env={**os.environ, **variables},
             stdout=asyncio.subprocess.PIPE,
         )
         try:
             assert up.stdout is not None
             while b"Ctrl-C" not in await up.stdout.readline():
                 pass
-            for run in SHOP, BAZAAR:
-                await fedbus("run", "start", "--start-round", *run)
-                await fedbus("watch", run[1])
-            await protected_run(fedbus)
-            await fedbus("run", "start", "--start-round", *STREET)
-            yield fedbus, (await fedbus("dashboard")).strip()
+            yield fedbus
         finally:
             up.send_signal(signal.SIGINT)
             await up.wait()
+
+
+@contextlib.asynccontextmanager
+async def running() -> AsyncIterator[tuple[Fedbus, str]]:
+    """Start fedbus with three finished runs and an open one, and yield it with the dashboard's address."""
+    async with started("native:2") as fedbus:
+        for run in SHOP, BAZAAR:
+            await fedbus("run", "start", "--start-round", *run)
+            await fedbus("watch", run[1])
+        await protected_run(fedbus)
+        await fedbus("run", "start", "--start-round", *STREET)
+        yield fedbus, (await fedbus("dashboard")).strip()
 
 
 async def protected_run(fedbus: Fedbus) -> None:
@@ -331,12 +348,54 @@ async def consent(page: Page, fedbus: Fedbus, address: str) -> None:
         await helper.wait()
 
 
+async def element() -> None:
+    """Take a screenshot of both kinds of ``<fedbus-client>`` in a plain page of another site."""
+    async with contextlib.AsyncExitStack() as stack:
+        site = stack.enter_context(listening("127.0.0.1", 0, hint=""))
+        fedbus = await stack.enter_async_context(started("native:1", FEDBUS_GATEWAY_ORIGINS=site.url))
+        await fedbus("data", "sample", "pictures", "-o", "pictures")
+        await fedbus("run", "start", "--start-round", *STREET)
+        token = (await fedbus("token", "create", "--role", "train", "--run", "street")).strip()
+        gateway = urljoin((await fedbus("dashboard")).strip(), "/")
+        html = f"""<!doctype html><body style="font: 15px/1.4 sans-serif; margin: 1em">
+            <script type="module" src="{gateway}client-element.js"></script>
+            <fedbus-client token="{token}"></fedbus-client>
+            <fedbus-client model="model/" classes="{", ".join(TAUGHT)}"></fedbus-client>"""
+        routes = [Route("/", HTMLResponse(html)), Mount("/model", StaticFiles(directory=DEFAULT_ARTIFACTS))]
+        await stack.enter_async_context(serving(Starlette(routes=routes), site, stop=asyncio.Event()))
+        playwright = await stack.enter_async_context(async_playwright())
+        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
+        page = await browser.new_page(viewport={"width": 720, "height": 400}, device_scale_factor=1.5)
+        page.set_default_timeout(120_000)
+        await page.goto(site.url)
+
+        async def upload(card: str, folder: str, count: int) -> None:
+            async with page.expect_file_chooser() as chooser:
+                await page.get_by_role("group", name=card).get_by_text("Upload").click()
+            await (await chooser.value).set_files(sorted((fedbus.folder / "pictures" / folder).iterdir())[:count])
+
+        await page.get_by_role("button", name="Take part").click()
+        for name in TAUGHT:
+            await upload(name, f"users/{name}", 12)
+        await page.locator("[part~=thumbnail]").nth(12 * len(TAUGHT) - 1).wait_for()
+        await page.get_by_role("button", name="Train").click()
+        await page.get_by_text("Trained.").wait_for()
+        await upload("Test", "held_out/sneaker", 1)
+        await page.locator("[part~=best] span").first.wait_for()
+        await page.mouse.move(0, 0)
+        await page.get_by_text(re.compile("Training in round .* updates")).wait_for()
+        keep("element", await page.screenshot(full_page=True))
+        await browser.close()
+
+
 async def main(names: list[str]) -> None:
     """Take the screenshots with these names, or all."""
     for name in LEAKS:
         if not names or name in names:
             await leak(name)
-    if names and LEAKS.keys() >= set(names):
+    if not names or "element" in names:
+        await element()
+    if names and {*LEAKS, "element"} >= set(names):
         return
     async with contextlib.AsyncExitStack() as stack:
         fedbus, address = await stack.enter_async_context(running())

@@ -53,7 +53,7 @@ export class FedbusClientElement extends Base {
     this.#state = null;
     if (key === '') return this.#root.replaceChildren();
     const { signal } = this.#shown.end;
-    const box = h('div', 'box', { lang: 'en' });
+    const box = h('div', 'box', { lang: 'en', tabIndex: -1 });
     this.#root.replaceChildren(box);
     const attribute = (name: string): string | undefined => this.getAttribute(name)?.trim() || undefined;
     const report = (detail: ClientState | ModelState): void => {

@@ -17,7 +17,7 @@ export class Camera {
     private readonly onError: (error: FedbusError) => void,
   ) {
     signal.addEventListener('abort', () => this.close());
-    document.addEventListener('visibilitychange', () => this.close(), { signal });
+    document.addEventListener('visibilitychange', () => document.hidden && this.close(), { signal });
   }
 
   close(): void {
@@ -68,7 +68,7 @@ export class Camera {
       canvas.toBlob((picture) => picture && onPicture(picture), 'image/jpeg');
     };
     closed.addEventListener('abort', release);
-    const node = button('Take a picture, or hold for more', take, 'primary');
+    const node = button('Click or hold to record', take, 'primary');
     node.onpointerdown = (event) => (release(), event.button || (timer = window.setInterval(take, BURST_MS)));
     node.onpointerup = node.onpointerleave = node.onpointercancel = release;
     node.oncontextmenu = () => false;
@@ -124,18 +124,18 @@ export interface ClassCard {
   examples(about: About): Example[];
 }
 
-/** Return the card of a class. `onChange` receives the error if some of the visitor's files were unreadable. */
+/** Return the card of a class. `onChange` receives an error for unreadable files, and null when the visitor adds more. */
 export function classCard(
   name: string,
   input: About['input'],
   camera: Camera,
-  onChange: (error?: FedbusError) => void,
+  onChange: (error?: FedbusError | null) => void,
 ): ClassCard {
   const node = group(name, 'class');
   if (input !== 'images') {
     const placeholder = `One example per line${input === 'vectors' ? ', as numbers with commas' : ''}`;
     const field = h('textarea', 'field', { rows: 5, placeholder, ariaLabel: `Examples of ${name}` });
-    field.oninput = () => onChange();
+    field.oninput = () => onChange(null);
     node.append(field);
     const lines = (): string[] => field.value.split('\n').map((line) => line.trim());
     const examples = (about: About): Example[] =>
@@ -147,6 +147,7 @@ export function classCard(
   const list = h('div', 'pictures');
   const add = async (files: readonly Blob[]): Promise<void> => {
     const failed = [];
+    onChange(null);
     // One decoded photo can take 200 MB, so they take turns.
     for (const file of files) {
       const canvas = await thumbnail(file);
@@ -171,6 +172,11 @@ export function classCard(
   const chooser = upload(node, true, add);
   const preview = h('div', 'preview');
   const opener = camera.button(preview, (closed) => preview.append(camera.shutter((one) => add([one]), closed)));
-  node.append(h('div', 'buttons', {}, chooser, opener), preview, list);
+  node.append(
+    h('div', 'buttons', {}, chooser, opener),
+    preview,
+    list,
+    h('small', 'drop', {}, 'Or drop pictures here.'),
+  );
   return { name, node, examples: () => [...pictures.values()], count: () => pictures.size };
 }

@@ -1,8 +1,8 @@
 /** The view that offers the visitor to take part in a run, and then shows the progress. */
 import { Client, type ClientState, type Device, FedbusError, type Offer, type Phase } from '../client';
-import { asProblem, button, counted, h, type Host, problemView, say } from './view';
+import { asProblem, button, counted, fill, h, type Host, problemView, say } from './view';
 
-/** A sentence or a button's label, and the label of the button that stops. */
+/** A sentence about the phase, and the labels of the two buttons. */
 type Words = readonly [status: string, main?: string, stop?: string];
 
 /** Screen readers read each new status, so it stays the same from task to task. */
@@ -15,7 +15,7 @@ const WORDS: Readonly<Record<Phase, Words>> = {
   waiting: TAKING_PART,
   training: TAKING_PART,
   paused: ['Paused. Your device takes no new work.', 'Continue', 'Stop'],
-  finished: ['The training is over.'],
+  finished: ['The training is over. Your device does not train.'],
   failed: ['', 'Try again'],
 };
 
@@ -32,9 +32,13 @@ export function joining({ box, attribute, report, signal }: Host<ClientState>): 
   /** An error in the attributes, with which the client does not start. */
   let mistake: FedbusError | null = null;
 
-  const consent = async ({ text, sends, unprotected }: Offer): Promise<boolean> => {
-    offer.replaceChildren(h('p', 'text', {}, text), ...folded('What this page sends', sends));
-    offer.append(...folded('What is not protected', unprotected));
+  const consent = async ({ text, downloads, sends, unprotected }: Offer): Promise<boolean> => {
+    offer.replaceChildren(
+      h('p', 'text', {}, text.replace(downloads, '')),
+      h('small', 'text', {}, downloads),
+      ...folded('What this page sends', sends),
+      ...folded('What is not protected', unprotected),
+    );
     hasAgreed = await new Promise<boolean>((resolve) => ((answer = resolve), render()));
     answer = null;
     return hasAgreed;
@@ -61,8 +65,6 @@ export function joining({ box, attribute, report, signal }: Host<ClientState>): 
     isPausing = false;
     if (answer) answer(false);
     else client.stop();
-    // The pressed button disappears.
-    main.focus();
   };
 
   const offer = h('div', 'offer');
@@ -89,13 +91,13 @@ export function joining({ box, attribute, report, signal }: Host<ClientState>): 
     [status, main, stop].forEach((node, at) => say(node, words[at]));
     offer.hidden = !answer;
     progress.hidden = !words[2] || !hasAgreed || !!answer;
-    progress.value = phase === 'training' ? share : 0;
+    fill(progress, phase === 'connecting' ? null : phase === 'training' ? share : 0);
     const activities: Partial<Record<Phase, string>> = {
       connecting: 'Connecting',
       waiting: 'Waiting for work',
       training: `${isPausing ? 'Finishing its work' : 'Training'}${round === null ? '' : ` in round ${round}`}`,
     };
-    const sent = (updates > 0 || !progress.hidden) && `${counted(updates, 'update')} contributed`;
+    const sent = updates > 0 && `${counted(updates, 'update')} contributed`;
     say(figures, [!progress.hidden && activities[phase], sent].filter(Boolean).join(' · '));
     showProblem(error, ...(error?.code === 'mixed_content' ? [linkTo(gateway!, token)] : []));
     report(state);

@@ -2,7 +2,7 @@
 import { type About, type Device, type Example, FedbusError, Model, type Prediction } from '../client';
 import { Camera, classCard, type ClassCard, group, parseLine, thumbnail, unreadable, upload } from './inputs';
 import type { ModelState } from './state';
-import { asProblem, button, h, type Host, problemView, say } from './view';
+import { asProblem, button, fill, h, type Host, problemView, say } from './view';
 
 /** With more classes than these, a model needs the attribute `classes` to learn. It can still be tested. */
 const MAX_OWN_CLASSES = 10;
@@ -44,36 +44,39 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
   /** Returns the example of the latest test, which is repeated after each training. */
   let tested: ((about: About) => Example) | null = null;
 
-  const fail = (error: unknown): void => set({ error: asProblem(error) });
+  const fail = (reason: unknown): void => {
+    const error = asProblem(reason);
+    // The worker has crashed, so the next attempt needs a new one.
+    if (error.code === 'closed') loading = null;
+    set({ error });
+  };
   const camera = new Camera(signal, fail);
   const status = h('p', 'status', { role: 'status' });
   const progress = h('progress', 'progress', { ariaLabel: 'Progress' });
   const figures = h('small', 'figures');
-  const main = button(
-    '',
-    () => (training ? training.abort() : (cards?.length ? train() : load()).catch(fail)),
-    'primary',
-  );
+  const proceed = (): unknown =>
+    training ? (training.abort(), set({})) : (cards?.length ? train() : load()).catch(fail);
+  const main = button('', proceed, 'primary');
   const saver = button('Save the model', () => save().catch(fail));
   const bars = h('div', 'predictions');
   const [problem, showProblem] = problemView();
   const title = h('strong', 'title', {}, 'Teach a model');
-  box.append(title, status, progress, figures, problem, h('div', 'buttons', {}, main, saver));
+  box.append(title, h('div', 'buttons', {}, main, saver), status, progress, figures, problem);
 
   function set(changes: Partial<ModelState>): void {
     const examples = Object.fromEntries((cards ?? []).map((card) => [card.name, card.count()]));
     state = Object.freeze({ ...state, ...changes, examples });
     const { phase, share, loss, error } = state;
     for (const { node, name } of cards ?? []) (node.firstChild as HTMLElement).dataset.count = `${examples[name]}`;
-    const canLearn = !!cards?.length;
-    const invitation = canLearn ? 'Give 10 or more examples of each class. They stay on your device.' : '';
+
     const result = isStale ? 'The examples have changed. Train again to use them.' : 'Trained. Now test the model.';
-    const sentences = { loading: 'Loading the model…', training: 'Training…', trained: result, failed: '' };
-    say(status, phase === 'idle' || phase === 'ready' ? invitation : sentences[phase]);
-    say(main, training ? 'Cancel' : canLearn ? 'Train' : cards ? '' : 'Load the model');
+    const sentences: Record<string, string> = { loading: 'Loading the model…', training: 'Training…', trained: result };
+    say(status, training?.signal.aborted ? 'Cancelling…' : sentences[phase]);
+    say(main, training ? 'Cancel' : cards?.length ? 'Train' : cards ? '' : 'Load the model');
     say(figures, loss === null ? '' : `Loss ${loss.toFixed(3)} (lower is better)`);
     progress.hidden = phase !== 'loading' && phase !== 'training';
-    progress.value = share;
+    // The download of the engine, and the work before the first step, report no progress.
+    fill(progress, share % 1 || null);
     saver.hidden = phase !== 'trained';
     showProblem(error);
     report(state);
@@ -104,10 +107,10 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
     }));
   }
 
-  function onExamples(error: FedbusError | null = null): void {
+  function onExamples(error?: FedbusError | null): void {
     isStale = true;
     if (state.phase === 'idle') load().catch(fail);
-    set(error || state.phase !== 'failed' ? { error } : {});
+    set(error === undefined || state.phase === 'failed' ? {} : { error });
   }
 
   async function train(): Promise<void> {
@@ -170,7 +173,7 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
   function testCard(input: About['input']): HTMLElement {
     const node = group('Test', 'test');
     const testOnce = (example: (about: About) => Example): void => {
-      bars.ariaLive = 'polite';
+      node.ariaLive = 'polite';
       set({ error: null });
       test((tested = example)).catch(fail);
     };
@@ -195,7 +198,8 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
       testOnce(() => file);
     };
     const testLive = async (closed: AbortSignal): Promise<void> => {
-      tested = bars.ariaLive = null;
+      // Screen readers must not read five results a second.
+      tested = node.ariaLive = null;
       while (!closed.aborted) {
         await test(() => camera.video).catch((error) => closed.aborted || (camera.close(), fail(error)));
         await new Promise((resolve) => setTimeout(resolve, LIVE_MS));
@@ -210,8 +214,9 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
     if (cards) return;
     const names = named ?? (classes.length > MAX_OWN_CLASSES ? [] : classes);
     cards = names.map((name) => classCard(name, input, camera, onExamples));
+    const invitation = h('p', 'text', {}, 'Give 10 or more examples of each class. They stay on your device.');
     if (names.length === 0) say(title, 'Test a model');
-    title.after(h('div', 'classes', {}, ...cards.map(({ node }) => node)));
+    else title.after(invitation, h('div', 'classes', {}, ...cards.map(({ node }) => node)));
     box.append(testCard(input));
   }
 

@@ -30,7 +30,15 @@ export const button = (text: string, onclick: () => unknown, part = ''): HTMLBut
 /** Show a text, or hide the node if there is none. The same text is not set again, or screen readers would repeat it. */
 export function say(node: HTMLElement, text = ''): void {
   if (node.textContent !== text) node.textContent = text;
+  // Otherwise a visitor with a keyboard would lose their place when a button disappears.
+  if (!text && node.matches(':focus')) node.closest<HTMLElement>('[part~=box]')!.focus();
   node.hidden = !text;
+}
+
+/** Show the completed share of some work. With null, the bar shows only that the work goes on. */
+export function fill(bar: HTMLProgressElement, share: number | null): void {
+  if (share === null) bar.removeAttribute('value');
+  else bar.value = share;
 }
 
 export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
