@@ -98,7 +98,7 @@ async def check_accessibility(page: Page) -> None:
     assert await problems_of(page) == []
 
 
-@pytest.mark.parametrize("isolated", [False, True])
+@pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])
 async def test_the_example_takes_part_and_learns(school: School, browser: Browser, isolated: bool) -> None:
     run, gateway = f"example-{isolated}", school.site.gateway
     policy = (
@@ -132,6 +132,7 @@ async def test_the_example_takes_part_and_learns(school: School, browser: Browse
             await check_accessibility(page)
 
 
+@pytest.mark.large
 async def test_a_visitor_declines_pauses_and_stops_with_the_keyboard(school: School, browser: Browser) -> None:
     token = await school.start("keys", go=False)
     async with school.site.visit(browser, page_with(school, 'token="TOKEN"'), token=token) as visitor:
@@ -205,6 +206,7 @@ async def test_a_secure_page_links_to_a_gateway_without_https(browser: Browser, 
         )
 
 
+@pytest.mark.large
 async def test_a_model_learns_from_the_camera_and_is_saved(school: School, browser: Browser, tmp_path: Path) -> None:
     path = page_with(school, 'model="perceptron/" classes="camera, bag" epochs="100000"')
     async with school.site.visit(browser, path) as visitor:

@@ -91,7 +91,7 @@ export function joining({ box, attribute, report, signal }: Host<ClientState>): 
     [status, main, stop].forEach((node, at) => say(node, words[at]));
     offer.hidden = !answer;
     progress.hidden = !words[2] || !hasAgreed || !!answer;
-    fill(progress, phase === 'connecting' ? null : phase === 'training' ? share : 0);
+    fill(progress, phase === 'training' ? share || null : phase === 'connecting' ? null : 0);
     const activities: Partial<Record<Phase, string>> = {
       connecting: 'Connecting',
       waiting: 'Waiting for work',

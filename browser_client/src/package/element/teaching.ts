@@ -49,6 +49,8 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
     // The worker has crashed, so the next attempt needs a new one.
     if (error.code === 'closed') loading = null;
     set({ error });
+    // On a phone, the message may be far from the button that the visitor has pressed.
+    problem.scrollIntoView({ block: 'nearest' });
   };
   const camera = new Camera(signal, fail);
   const status = h('p', 'status', { role: 'status' });
