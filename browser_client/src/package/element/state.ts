@@ -1,4 +1,4 @@
-/** What `<fedbus-client model="…">` tells the page. */
+/** Declares what `<fedbus-client model="…">` tells the page. */
 import type { FedbusError, Prediction } from '../client';
 
 export interface ModelState {
