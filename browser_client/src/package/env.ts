@@ -53,7 +53,11 @@ const importers = new Map<string, string>();
 export function makeWorker(name: 'model' | 'trainer' | 'ticker'): Worker {
   const url = fileUrls()[WORKER]!;
   if (new URL(url).origin !== origin && !importers.has(url)) {
-    importers.set(url, URL.createObjectURL(new Blob([`import ${JSON.stringify(url)}`], { type: 'text/javascript' })));
+    // Chromium would not report a policy that blocks a static import here. Early messages wait for the dynamic one.
+    const code =
+      `let p=import(${JSON.stringify(url)});p.catch(()=>reportError('it did not load'));` +
+      `onmessage=({data})=>p.then(()=>dispatchEvent(new MessageEvent('message',{data})),()=>{})`;
+    importers.set(url, URL.createObjectURL(new Blob([code], { type: 'text/javascript' })));
   }
   return new Worker(importers.get(url) ?? url, { type: 'module', name });
 }

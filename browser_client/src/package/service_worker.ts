@@ -63,21 +63,21 @@ async function keep(url: string, response: Response): Promise<void> {
   const body = await response.blob();
   if (body.size > MAX_BYTES) return;
   const cache = await caches.open(CACHE_NAME);
-  await cache.put(url, withHeaders(response, { [SIZE_HEADER]: String(body.size) }, body));
+  await cache.put(new Request(url, { headers: { [SIZE_HEADER]: String(body.size) } }), new Response(body, response));
   let bytes = 0;
   for (const [newer, key] of [...(await cache.keys())].reverse().entries()) {
-    bytes += Number((await cache.match(key))?.headers.get(SIZE_HEADER) ?? 0);
+    bytes += Number(key.headers.get(SIZE_HEADER));
     if (bytes > MAX_BYTES || newer >= MAX_FILES) await cache.delete(key);
   }
 }
 
 /** Return the response with those of the headers that it lacks. */
-function withHeaders(response: Response, more: object, body: BodyInit | null = response.body): Response {
+function withHeaders(response: Response, more: object): Response {
   // A script can neither read nor copy a redirect or an error.
   if (response.status === 0) return response;
   const headers = new Headers(response.headers);
   for (const [name, value] of Object.entries(more)) if (!headers.has(name)) headers.set(name, value);
-  return new Response(body, { status: response.status, statusText: response.statusText, headers });
+  return new Response(response.body, { status: response.status, statusText: response.statusText, headers });
 }
 
 export {};

@@ -35,6 +35,10 @@ export function problemOf(error: unknown): Problem {
   const other =
     error instanceof CheckError ? 'model_invalid' : error instanceof RangeError ? 'model_too_large' : 'training';
   const { code: own, hint } = Object(error) as Partial<InputError>;
+  // Firefox reports the violation of a policy only after the error that it causes.
+  if (messageOf(error).includes('blocked by CSP')) {
+    return { code: 'content_policy', message: "the page's Content-Security-Policy blocks wasm-eval", hint: undefined };
+  }
   const code = typeof own === 'string' ? own : other;
   return { code, message: messageOf(error), hint: hint ?? HINTS[code] };
 }
