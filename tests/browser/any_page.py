@@ -11,7 +11,8 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from playwright.async_api import Browser, ConsoleMessage, Dialog, Page, WebSocket
+from playwright.async_api import Browser, ConsoleMessage, Dialog, Page, WebSocket, Worker
+from playwright.async_api import Error as PageError
 from playwright.async_api import Request as PageRequest
 from starlette.applications import Starlette
 from starlette.requests import Request
@@ -49,6 +50,8 @@ class Visitor:
     sockets: list[WebSocket] = field(default_factory=list)
     frames: list[str | bytes] = field(default_factory=list)
     """What the page has sent through its sockets."""
+    workers: list[str] = field(default_factory=list)
+    """The names of all workers that have started."""
 
     def __post_init__(self) -> None:
         self.page.on("dialog", self._answer)
@@ -56,13 +59,18 @@ class Visitor:
         self.page.on("console", self._log)
         self.page.on("request", lambda request: self.requests.append(request))
         self.page.on("websocket", self._listen)
+        self.page.on("worker", self._name)
+
+    async def _name(self, worker: Worker) -> None:
+        with contextlib.suppress(PageError):
+            self.workers.append(await worker.evaluate("self.name"))
 
     async def _answer(self, dialog: Dialog) -> None:
         self.questions.append(dialog.message)
         await (dialog.accept() if self.agrees else dialog.dismiss())
 
     def _log(self, message: ConsoleMessage) -> None:
-        if message.type == "error":
+        if message.type == "error" and not message.location["url"].endswith("/favicon.ico"):
             self.errors.append(f"{message.text} ({message.location['url']})")
 
     def _listen(self, socket: WebSocket) -> None:
@@ -103,7 +111,7 @@ class ForeignSite:
             except Exception as error:
                 error.add_note(f"{path} logged: {visitor.errors}")
                 raise
-            assert visitor.errors == []
+            assert not visitor.errors, visitor.errors
 
     async def respond(self, request: Request) -> Response:
         path = request.path_params["path"]
@@ -113,8 +121,8 @@ class ForeignSite:
         if path in self.texts:
             text = self.texts[path]
         elif file is None:
-            return Response(status_code=204 if path == "favicon.ico" else 404)
-        elif file.suffix == ".html":
+            return Response(status_code=404)
+        elif file.suffix == ".html" or file.parent == EXAMPLES:
             text = file.read_text()
         else:
             return FileResponse(file, media_type=media_type, headers=self.headers)

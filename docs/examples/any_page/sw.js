@@ -1,0 +1,1 @@
+importScripts('https://school.example/client-sw.js');
