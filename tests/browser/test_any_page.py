@@ -61,7 +61,7 @@ async def school(tmp_path_factory: pytest.TempPathFactory, client_page: Path) ->
         yield running
 
 
-@pytest.mark.parametrize("isolated", [False, True])
+@pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])
 async def test_a_visitor_takes_part_in_a_run(school: School, chromium: Browser, isolated: bool) -> None:
     run = f"join-{isolated}"
     async with school.site.visit(chromium, "join.html", token=await school.start(run), isolated=isolated) as visitor:
@@ -78,7 +78,7 @@ async def test_a_visitor_takes_part_in_a_run(school: School, chromium: Browser, 
     assert sum((school.system.page / f"{name}.gz").stat().st_size for name in later) <= 80_000
 
 
-@pytest.mark.parametrize("isolated", [False, True])
+@pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])
 async def test_a_visitor_teaches_a_model(school: School, chromium: Browser, isolated: bool) -> None:
     async with school.site.visit(chromium, "learn.html", isolated=isolated) as visitor:
         await teach_cats_and_dogs(visitor.page)
@@ -91,7 +91,7 @@ async def test_the_cnn_is_built_as_its_file_says_and_learns(
     school: School, chromium: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     source = Path(shutil.copy(EXAMPLES / "cnn.py", tmp_path))
-    program, *arguments = shlex.split(source.read_text().split('"""')[1].partition(": ")[2])
+    program, *arguments = shlex.split(source.read_text().split('"""')[1].splitlines()[-1])
     command = [Path(sys.executable).with_name(program), *arguments]
     await asyncio.to_thread(subprocess.run, command, cwd=tmp_path, check=True, timeout=200)
     monkeypatch.setitem(school.site.folders, "cnn/", tmp_path / "cnn")
@@ -113,7 +113,11 @@ async def use_both(school: School, browser: Browser, run: str, package: str, pol
     return results
 
 
-@pytest.mark.parametrize(("package", "policy"), [("/installed", INSTALLED), ("", FROM_GATEWAY)], ids=["own", "gateway"])
+@pytest.mark.parametrize(
+    ("package", "policy"),
+    [pytest.param("/installed", INSTALLED, marks=pytest.mark.large), ("", FROM_GATEWAY)],
+    ids=["own", "gateway"],
+)
 async def test_the_documented_policies_suffice_also_for_threads(
     school: School, chromium: Browser, package: str, policy: str
 ) -> None:

@@ -1,4 +1,7 @@
-"""A small CNN for learn.html: fedbus artifacts build --model cnn.py:model --train full -o cnn"""
+"""A small CNN for learn.html. Build it with this command:
+
+fedbus artifacts build --model cnn.py:model --train full --optimizer adamw --learning-rate 0.003 -o cnn
+"""
 
 import torch
 from torch import nn
