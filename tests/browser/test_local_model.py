@@ -129,6 +129,8 @@ async def test_mistakes_are_refused_with_advice_and_leave_the_weights(page: Page
     errors = {call: await page.evaluate(f"failure(model.{call})") for call in REFUSED}
     assert {call: error for call, error in errors.items() if REFUSED[call] not in error} == {}
     assert await page.evaluate("digest()") == before
+    await page.evaluate("model.restore(new Float32Array(101770).fill(-1e30))")
+    assert "The outputs for example 0 are not finite" in await page.evaluate("failure(model.predict(X))")
 
 
 async def test_the_same_calls_give_the_same_model_and_validation_changes_nothing(page: Page) -> None:

@@ -2,7 +2,10 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { Converter } from '../../src/package/worker/examples';
 import { withUnused } from '../../src/package/worker/export';
+import { fit } from '../../src/package/worker/fit';
 import { type FitRequest, planFit } from '../../src/package/worker/fit_plan';
+import type { Loaded } from '../../src/package/worker/load';
+import type { Call } from '../../src/package/worker/messages';
 import { checkOptionNames, classesOf } from '../../src/package/worker/options';
 import { Scores } from '../../src/package/worker/scores';
 import { WeightFiles } from '../../src/package/worker/weights';
@@ -86,6 +89,21 @@ test('more than 1 GiB of images is refused before any is read', async () => {
   const shard = (count: number): Promise<unknown> => converter.shard(Array(count).fill(''), Promise.reject);
   await expect(shard(1025)).rejects.toThrow('1025 examples are more than 1024');
   await expect(shard(1024)).rejects.toThrow('example 0 is not one');
+});
+
+test('the results of frozen layers for training and validation may take 2 GiB together', async () => {
+  const files = { ...PERCEPTRON.files, prefix: PERCEPTRON.files.step! };
+  const manifest = { ...PERCEPTRON, files, step: { ...PERCEPTRON.step!, features: [2 ** 26] } };
+  const pool = { choose: () => Promise.reject(new Error('accepted')) };
+  const examples = (count: number) => ({ examples: Array<string>(count).fill(''), labels: [] });
+  const train = (count: number): Promise<unknown> =>
+    fit(
+      { job: { manifest }, pool } as unknown as Loaded,
+      { training: examples(6), validation: examples(count) },
+      {} as Call,
+    );
+  await expect(train(2)).rejects.toThrow('accepted');
+  await expect(train(3)).rejects.toThrow('at most 8 examples');
 });
 
 test.each([-30, 0, 7.5, 40, 500])('the targets of the quantity %d give its exact squared error', (quantity) => {
