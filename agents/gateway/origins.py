@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
+import logging
 import re
+from collections.abc import Iterable
 from urllib.parse import urlsplit
 
 from fedbus.agents.runtime.machine import is_loopback
 
+log = logging.getLogger(__name__)
 EVERY = "*"
 """Stands for all origins."""
 OPAQUE = "null"
@@ -17,6 +20,17 @@ _DEFAULT_PORTS = {"http": 80, "https": 443}
 _NO_PAGES = ("ws", "wss", "file")
 """Schemes that no ``Origin`` header has. Others can be those of browser extensions and apps."""
 _NAME = re.compile(r"[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
+
+
+def usable_origins(entries: Iterable[str]) -> set[str]:
+    """Return the origins of these entries, and log those that have none. Earlier versions started with any entry."""
+    origins = set()
+    for entry in entries:
+        try:
+            origins.add(as_origin(entry))
+        except ValueError as error:
+            log.warning("ignoring an entry of FEDBUS_GATEWAY_ORIGINS: %s", error)
+    return origins
 
 
 def as_origin(text: str) -> str:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pydantic import AliasChoices, Field, SecretStr, field_validator
+from pydantic import AliasChoices, Field, SecretStr
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from fedbus.agents.core.client_protocol.limits import BAN_S, Limits
-from fedbus.agents.gateway.origins import as_origin
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT
 from fedbus.agents.runtime.settings import TextList
@@ -124,8 +123,3 @@ class GatewaySettings(BaseSettings, Limits):
         validation_alias=AliasChoices("FEDBUS_GATEWAY_BAN_S", "FEDBUS_GATEWAY_SHUT_OUT_S"),
         description="seconds for which a client is banned",
     )
-
-    @field_validator("origins")
-    @classmethod
-    def _as_origins(cls, origins: tuple[str, ...]) -> tuple[str, ...]:
-        return tuple(map(as_origin, origins))

@@ -31,6 +31,7 @@ from fedbus.agents.gateway.data_control import DataControl
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.objects import Objects
+from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.privacy_audits import PrivacyAudits
 from fedbus.agents.gateway.run_control import POST_PATHS, RunControl
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -276,7 +277,7 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
     def is_open() -> bool:
         return driver.access.table.is_open
 
-    origins = OriginRule(settings.origins, is_open=is_open)
+    origins = OriginRule(usable_origins(settings.origins), is_open=is_open)
     package = ClientPaths(ClientPackage(settings.static_dir), origins)
     objects = Objects(driver)
     feed = EventFeed(driver, stop)

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.gateway.origins import as_origin
-from fedbus.agents.runtime.settings import SettingsError, check_environment
+from fedbus.agents.gateway.origins import as_origin, usable_origins
 
 
 @pytest.mark.parametrize(
@@ -46,8 +45,6 @@ def test_an_address_becomes_the_origin_that_browsers_send(written: str, origin: 
         "http://[",
     ],
 )
-def test_other_entries_are_refused_at_the_start(written: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("FEDBUS_GATEWAY_ORIGINS", f"https://good.example,{written}")
-    with pytest.raises(SettingsError) as refused:
-        check_environment()
-    assert refused.value.message.startswith(f"FEDBUS_GATEWAY_ORIGINS: {written!r} is ")
+def test_other_entries_are_ignored_with_a_warning(written: str, caplog: pytest.LogCaptureFixture) -> None:
+    assert usable_origins(["https://good.example", written]) == {"https://good.example"}
+    assert f"FEDBUS_GATEWAY_ORIGINS: {written!r} is " in caplog.text
