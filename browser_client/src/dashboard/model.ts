@@ -47,7 +47,7 @@ export const isMissing = ({ playback, feed }: OpenRun): boolean =>
   playback.entries.length === 0 && (feed === null || feed.isUnknown);
 
 /** This tab as a training client. Its code is loaded on first use. */
-export interface TabClient {
+export interface LazyTab {
   /** Null until `load` has finished. */
   readonly participation: Participation | null;
   readonly name: string;
@@ -97,13 +97,13 @@ export class Model {
   #isProcessing = false;
 
   /** Null if there is no gateway. */
-  readonly tab: TabClient | null;
+  readonly tab: LazyTab | null;
 
   /** `draw` renders the model. It runs immediately after user input, and otherwise at most every `DRAW_MS`. */
   constructor(
     readonly api: GatewayApi | null,
     private readonly draw: () => void,
-    tab: (onChange: () => void) => TabClient | null = () => null,
+    tab: (onChange: () => void) => LazyTab | null = () => null,
   ) {
     this.tab = tab(() => this.changed());
     this.dataUpload = new DataUpload(api, () => this.drawNow());

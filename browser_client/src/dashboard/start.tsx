@@ -6,9 +6,9 @@ import { PageVersion } from '../tab/page_version';
 import { type Settings, trainedBefore } from '../tab/settings';
 import type { Participation } from '../tab/participation';
 import { App } from './app';
-import { Model, type TabClient } from './model';
+import { Model, type LazyTab } from './model';
 
-class Tab implements TabClient {
+class Tab implements LazyTab {
   participation: Participation | null = null;
   readonly name: string;
   readonly isolated: boolean;

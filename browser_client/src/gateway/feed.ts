@@ -6,8 +6,8 @@ import { EventSource } from 'eventsource';
 import type { Playback } from '../runs/playback';
 import { anything, CheckError, parseJson } from '../schemas/checks';
 
-/** HTTP statuses for a run that does not exist, and for an invalid run name. */
-const NO_SUCH_RUN = [404, 400];
+/** HTTP statuses for a run that does not exist, for an invalid run name, and for a token of another run. */
+const NO_SUCH_RUN = [404, 400, 403];
 
 /**
  * Largest number of open feeds. Browsers allow six HTTP/1.1 connections to a host, and other requests need some of them.

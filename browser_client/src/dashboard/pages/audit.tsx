@@ -23,7 +23,8 @@ export function AuditLink({ run, round, user }: AuditProps): JSX.Element | null 
   const model = useModel();
   const name = useRunName();
   if (run.playback.view.kind !== DEFAULT_KIND || run.playback.latest('model.published', round) === null) return null;
-  if (run.feed !== null && !model.hasRole('train')) return null;
+  // A token for one run is public, so it opens no updates.
+  if (run.feed !== null && (!model.hasRole('train') || model.me!.run !== null)) return null;
   return (
     <p class="lead" id="audit-link">
       {run.feed === null ? (
