@@ -31,7 +31,11 @@ function fileUrls(): Readonly<Record<string, string>> {
   return Object.fromEntries(Object.entries(bundled).map(([name, url]) => [name, folder ? folder + name : url.href]));
 }
 
-/** Return the settings for workers, with the thread counts to choose from. Throws FedbusError outside of a web page. */
+/**
+ * Return the settings for workers, with the thread counts to choose from. Throws FedbusError outside of a web page.
+ *
+ * @internal
+ */
 export function engineSettings(
   device: Device = 'auto',
 ): Omit<EngineSettings, 'threads'> & { threads: readonly number[] } {

@@ -157,7 +157,10 @@ export class Client {
       if (own !== this.#own) continue;
       if (this.#agreed === null || !covers(this.#agreed, agreement)) {
         this.#set({ phase: 'asking' });
-        if ((await within(this.#options.consent(agreement.offer))) !== true) return this.#end('declined');
+        const answer = (async () => this.#options.consent(agreement.offer))().catch((error: unknown) => {
+          throw new FedbusError('options', `\`consent\` failed: ${String(error)}`);
+        });
+        if ((await within(answer)) !== true) return this.#end('declined');
         this.#agreed = agreement;
       }
       this.#set({ phase: 'connecting' });

@@ -1,6 +1,7 @@
 /** Reads text files as people save them, and converts texts to classify into token ids. Mirrors data/tokens.py. */
 import { PADDING } from '../schemas/generated/constants';
 import type { Rows } from '../training/safetensors';
+import { repaired } from './repairs';
 
 /** Decode a text file: UTF-16 with a mark at its beginning, UTF-8, or else the code page of Windows. */
 export function decodeFile(bytes: Uint8Array): string {
@@ -26,7 +27,7 @@ export const encodeBytes: Encoder = (text, length) => [...new TextEncoder().enco
  */
 export async function encoderOf(json: string, addsSpecialTokens = true): Promise<Encoder> {
   const { Tokenizer } = await import('@huggingface/tokenizers');
-  const tokenizer = new Tokenizer(JSON.parse(json) as object, {});
+  const tokenizer = new Tokenizer(JSON.parse(repaired(json)) as object, {});
   return (text, length) => {
     const all = tokenizer.encode(text, { add_special_tokens: addsSpecialTokens }).ids;
     if (all.length <= length) return all;

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import { encoderOf } from '../../src/texts/encode';
-import { repaired } from '../../src/texts/repairs';
 
 test('a tokenizer of words knows words with accents, and gives one id for each unknown word', async () => {
   const tokenizer = {
@@ -11,6 +10,6 @@ test('a tokenizer of words knows words with accents, and gives one id for each u
     decoder: null,
     model: { type: 'WordLevel', vocab: { type: 0, '[UNK]': 1, Zoë: 2, '?!': 3, to: 4 }, unk_token: '[UNK]' },
   };
-  const encode = await encoderOf(repaired(JSON.stringify(tokenizer)));
+  const encode = await encoderOf(JSON.stringify(tokenizer));
   expect(encode('Zoë  type?! toto Müller extraordinary', 10)).toEqual([2, 0, 3, 1, 1, 1]);
 });

@@ -57,7 +57,8 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const train = async (): Promise<void> => {
     const loaded = await model.tab!.load();
     own.accept(classes, predictions);
-    loaded.trainOn({ run: name, terms: agreed!.terms, shard: own.shard!, labels: own.labels(classes, predictions) });
+    const examples = { shard: own.shard!, labels: own.labels(classes, predictions) };
+    loaded.trainOn({ ...examples, run: name, terms: agreed!.terms, isPublic: Boolean(model.me?.run) });
     model.own.train(name, own);
     loaded.start();
     model.drawNow();

@@ -3,7 +3,6 @@ import { BYTES, PADDING, TOKENIZER } from '../../schemas/generated/constants';
 import type { Manifest, TextClassifierSpec, TextSpec } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
 import { type Encoder, encodeBytes, encoderOf } from '../../texts/encode';
-import { repaired } from '../../texts/repairs';
 import type { Rows } from '../../training/safetensors';
 import { InputError } from './problems';
 
@@ -64,7 +63,7 @@ export class Texts {
   async #encode(): Promise<Encoder | null> {
     const tokenizer = this.manifest.files[TOKENIZER];
     if (!tokenizer) return this.#vocabulary === BYTES ? encodeBytes : null;
-    const json = async (): Promise<string> => repaired(new TextDecoder().decode(await this.read(tokenizer)));
+    const json = async (): Promise<string> => new TextDecoder().decode(await this.read(tokenizer));
     return (this.#encoder ??= await encoderOf(await json(), this.#classifies));
   }
 
