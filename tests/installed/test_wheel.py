@@ -106,7 +106,7 @@ def use_client_package(programs: Path, folder: Path) -> None:
 
 def test_the_wheel_contains_the_client_package(environment: Path, tmp_path: Path) -> None:
     package = tmp_path / fedbus(environment, tmp_path, "client-package", "--unpacked", "-o", "node_modules").strip()
-    assert {"LICENSE", "THIRD_PARTY_LICENSES.md"} < {path.name for path in package.iterdir()}
+    assert {"LICENSE", "README.md", "THIRD_PARTY_LICENSES.md"} < {path.name for path in package.iterdir()}
     use_client_package(environment, tmp_path)
 
 
