@@ -50,6 +50,9 @@ LAG_S = 10.0
 """Seconds that a request waits for the gateway to read the stream. A healthy gateway lags by milliseconds."""
 PREFETCH_S = 0.5
 """Seconds to load the examples of fetched tasks into the cache. After that, the clients download them themselves."""
+MIN_PENDING_TASKS = 64_000
+"""Unacknowledged tasks that the broker allows at least. The tasks of other runs that the gateway passes over for a
+client count too, and the broker delivers no new task at this number."""
 CAPACITY = 256
 """Maximum number of messages that wait for one client: four for each of the 64 tasks that it may have. The four are the
 assignment and up to three objects."""
@@ -146,7 +149,7 @@ class CoreDriver:
                     events_of_type("task.assigned"),
                     ack_wait_s=ACK_WAIT_S,
                     max_deliver=-1,
-                    max_ack_pending=self.settings.max_clients * MAX_SLOTS,
+                    max_ack_pending=max(MIN_PENDING_TASKS, self.settings.max_clients * MAX_SLOTS),
                 )
             )
             # At an edge site, the tokens of the main fedbus must not give access to the site's examples.

@@ -42,8 +42,8 @@ OF_RUN = ("events", "schema", "standardisation", "scaling", "rounds/1/users/u0/a
 
 @pytest_asyncio.fixture
 async def gateway(bus: Bus, tmp_path: Path) -> AsyncIterator[Gateway]:
-    """Run a gateway that needs tokens from its start."""
-    async with serving(bus, tmp_path, join_token=JOIN) as running:
+    """Run a gateway that needs tokens from its start. Its few clients could hold only 192 tasks."""
+    async with serving(bus, tmp_path, join_token=JOIN, max_clients=3) as running:
         yield running
 
 
