@@ -23,7 +23,7 @@ from fedbus.agents.core.client_protocol.effects import (
     ReturnTask,
     TaskDelivery,
 )
-from fedbus.agents.core.client_protocol.kept_tasks import KeptTasks
+from fedbus.agents.core.client_protocol.kept_tasks import RETURN_EVERY_S, KeptTasks
 from fedbus.agents.core.client_protocol.leases import (
     MOST_HOLDERS,
     Lease,
@@ -344,10 +344,12 @@ class TaskPool:
         if left := [delivery for delivery in deliveries if not self._assign(delivery, queues, now)]:
             keeps = self._kept or self.scheduler.fetch_count()
             for delivery in left:
-                if keeps:
-                    self._kept.add(key_of(_task_in(delivery)), delivery, now)
+                task = _task_in(delivery)
+                # Only a fetch disconnects the clients that are too old for a run, and only if its start was read.
+                if keeps and task.run in self._runs:
+                    self._kept.add(key_of(task), delivery, now)
                 else:
-                    self._effects.add(ReturnTask(delivery, 0.0))
+                    self._effects.add(ReturnTask(delivery, RETURN_EVERY_S if keeps else 0.0))
         self._continue()
 
     def _assign_kept(self, now: float) -> None:

@@ -55,6 +55,12 @@ def test_a_kept_task_of_a_run_that_has_ended_is_acknowledged(waiting: Driver) ->
     assert waiting.only(effects.AckTask).delivery.stored == waiting.tasks[0]
 
 
+def test_a_task_is_not_kept_before_it_is_known_which_clients_are_too_old_for_its_run(waiting: Driver) -> None:
+    delivery = Delivery(waiting.publish(assigned("u0").model_copy(update={"run": "unread"}), reads=False))
+    waiting.core.fetched([delivery], NOW)
+    assert waiting.only(effects.ReturnTask) == effects.ReturnTask(delivery, RETURN_EVERY_S)
+
+
 def test_open_tasks_of_other_runs_do_not_keep_a_client_from_backing_up(waiting: Driver) -> None:
     waiting.send(waiting.connect("other"), Ready(tasks=2))
     waiting.deliver(0, now=NOW + IDLE_S)
