@@ -24,7 +24,7 @@ from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.payload import Payload, references
-from fedbus.bus.schemas.subjects import events_of
+from fedbus.bus.schemas.subjects import events_of, filter_of
 from fedbus.bus.schemas.values import Ref
 
 
@@ -67,7 +67,9 @@ class RunObjects:
             return True
         # Ask the broker, because a client can get a task before this gateway has read the task's event.
         newest = await self._bus.newest(events_of(run))
-        # Without a result, the newest message may merely be invalid.
+        # Without a result, the run has not started yet, or its newest message is invalid.
+        if newest is None and await self._bus.find(filter_of(RunStarted, run=run)) is None:
+            return False
         wanted = index.through + 1 if newest is None else newest.sequence
         if wanted > index.through:
             async with index.reading:
