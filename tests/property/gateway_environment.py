@@ -92,16 +92,14 @@ class EventStream:
 
     def submitted(self, task: TaskAssigned) -> list[UpdateSubmitted]:
         """Return the submitted updates of a task."""
-        payloads = (stored.event.data for stored in self.events)
         return [
             data
-            for data in payloads
+            for data in self._of_run(task.run)
             if isinstance(data, UpdateSubmitted) and (data.round, data.user) == (task.round, task.user)
         ]
 
     def is_over(self, task: TaskAssigned) -> bool:
         """Return whether the task needs no more update."""
-        payloads = (stored.event.data for stored in self.events)
         return bool(self.submitted(task)) or any(
             isinstance(data, RunFinished)
             or (isinstance(data, RoundClosed | RoundFailed) and data.round == task.round)
@@ -109,8 +107,11 @@ class EventStream:
                 isinstance(data, UpdateRejected)
                 and (data.round, data.user, data.code) == (task.round, task.user, "refused")
             )
-            for data in payloads
+            for data in self._of_run(task.run)
         )
+
+    def _of_run(self, run: str) -> list[Payload]:
+        return [stored.event.data for stored in self.events if stored.event.data.run == run]
 
 
 @dataclass

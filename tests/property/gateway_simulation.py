@@ -11,7 +11,7 @@ from fedbus.agents.core.client_protocol import effects
 from fedbus.agents.core.client_protocol.access import Grant
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
-from fedbus.agents.core.client_protocol.leases import LeaseRecord, LeaseTable
+from fedbus.agents.core.client_protocol.leases import LeaseRecord, LeaseTable, TaskKey, key_of
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
@@ -33,6 +33,8 @@ from tests.property.gateway_environment import Broker, Delivery, Disk, EventStre
 
 LEASE_S = 30.0
 CLIENTS, TOKENS, USERS = 3, 2, 3
+SHOP = "shop"
+"""A second run, whose tasks are behind those of the first."""
 LIMITS = Limits(lease_s=LEASE_S, max_rejections=3, ban_s=5.0, max_spool_bytes=48, max_errors=6, max_token_tasks=8)
 VALID = UpdateMetrics(predictions=(0, 0), examples=2, mismatched_images=2, trained_images=14)
 INVALID = VALID.model_copy(update={"examples": 3})
@@ -80,8 +82,11 @@ def update_of(name: str, *, valid: bool = True) -> bytes:
 class Simulation:
     """One gateway process after another in the same environment, and its clients."""
 
-    def create(self) -> None:
-        """Publish a run with two planned rounds, and start a first process that has read nothing."""
+    def create(self, *, has_shop: bool) -> None:
+        """Publish a run with two planned rounds, and start a first process that has read nothing.
+
+        With ``has_shop``, the run ``SHOP`` follows, and the last token opens only that one.
+        """
         self.now = 100.0
         self.broker, self.disk = Broker(), Disk()
         self.stream = EventStream(self.broker)
@@ -98,6 +103,10 @@ class Simulation:
             self.publish(planned(USERS, USERS, round=number))
             for user in range(USERS):
                 self.publish(assigned(f"u{user}", round=number))
+        if has_shop:
+            self.grants[-1].run = SHOP
+            for data in (run_started(config(users=2)), planned(2, 2), assigned("u0"), assigned("u1")):
+                self.publish(data.model_copy(update={"run": SHOP}))
 
     def start_process(self) -> None:
         """Start a gateway without state. All connections are lost."""
@@ -150,7 +159,9 @@ class Simulation:
                 self.clients.pop(connection, None)
             case effects.CheckToken(connection, hello):
                 grant = self.clients[connection].grant
-                brought = [self.leases_ever[name].model_copy(update={"token": grant.name}) for name in hello.resume]
+                # No lease of another run is signed for a token for one run.
+                signed = (self.leases_ever[name] for name in hello.resume)
+                brought = [one.model_copy(update={"token": grant.name}) for one in signed if grant.opens(one.task.run)]
                 self.core.presence.admitted(connection, hello, grant, self.now, brought)
             case effects.DeleteSpooled(lease):
                 self.disk.delete(lease)
@@ -166,6 +177,7 @@ class Simulation:
                 self.remembered[client.name] = set(resumed)
             case Assignment(lease=name, task=task):
                 assert self.core.clients.get(client.name) is client.connection, "a task for a client that has left"
+                assert client.grant.opens(task.run), "a task of another run than the token's"
                 client.tasks[name] = task
                 self.leases_ever[name] = next(lease.record for lease in self.leases if lease.id == name)
                 self.remembered[client.name].add(name)
@@ -308,10 +320,10 @@ class Simulation:
             while self.read < len(self.stream.events):
                 self.read_event()
 
-    def tasks(self) -> dict[tuple[int, str], TaskAssigned]:
-        """Return all tasks by round and user."""
+    def tasks(self) -> dict[TaskKey, TaskAssigned]:
+        """Return all tasks by run, round and user."""
         found = [self.task_of(task.stored.event.data) for task in self.broker.tasks.values()]
-        return {(task.round, task.user): task for task in found}
+        return {key_of(task): task for task in found}
 
     @staticmethod
     def task_of(data: Payload) -> TaskAssigned:

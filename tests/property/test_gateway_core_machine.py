@@ -19,7 +19,7 @@ from hypothesis.stateful import (
 
 from fedbus.agents.core.client_protocol import effects, updates
 from fedbus.agents.core.client_protocol.access import Grant
-from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS
+from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS, TaskKey, key_of
 from fedbus.agents.core.client_protocol.messages import (
     Leave,
     ProgressMessage,
@@ -40,6 +40,7 @@ from tests.property.gateway_simulation import (
     CLIENTS,
     INVALID,
     LEASE_S,
+    SHOP,
     TOKENS,
     USERS,
     VALID,
@@ -57,16 +58,25 @@ which is a minute. Clients that pretend to make progress can hold a task for fou
 class GatewayMachine(Simulation, RuleBasedStateMachine):
     """Clients, a broker, a stream and a disk around a gateway that may crash before and after every effect."""
 
-    @initialize(all_decline=st.booleans(), idle=st.integers(0, 2), idle_first=st.booleans(), pretends=st.booleans())
-    def start(self, all_decline: bool, idle: int, idle_first: bool, pretends: bool) -> None:
+    @initialize(
+        all_decline=st.booleans(),
+        idle=st.integers(0, 2),
+        idle_first=st.booleans(),
+        pretends=st.booleans(),
+        has_shop=st.booleans(),
+    )
+    def start(self, all_decline: bool, idle: int, idle_first: bool, pretends: bool, has_shop: bool) -> None:
         """Choose the clients for the end of the test: one that works, or two that decline all tasks.
 
         In the second case up to two ``idle`` clients take tasks and do nothing, from the beginning or later. They may
         pretend to make progress.
         """
         self.all_decline, self.idle, self.idle_first, self.pretends = all_decline, idle, idle_first, pretends
-        self.create()
+        self.create(has_shop=has_shop)
         self.connect("c0", self.grants[0], resumes=False)
+        if has_shop:
+            self.connect("c1", self.grants[-1], resumes=False)
+            self.send(list(self.clients.values())[-1], Ready())
         self.settle()
 
     @rule(client=st.integers(0, CLIENTS - 1), token=st.sampled_from([None, None, None, 0, 1]), resumes=st.booleans())
@@ -205,14 +215,15 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
             if isinstance(effect, effects.CommitUpdate):
                 task = effect.upload.lease.record.task
                 event = self.submission(effect) if equal else None
-                self.publish(event if isinstance(event, UpdateSubmitted) else submitted(task.user, round=task.round))
+                other = submitted(task.user, round=task.round).model_copy(update={"run": task.run})
+                self.publish(event if isinstance(event, UpdateSubmitted) else other)
                 return
 
     @rule(token=st.sampled_from([None, None, None, 0, 1]))
     def a_token_ends(self, token: int | None) -> None:
         if token is None:
             return
-        ended, self.grants[token] = self.grants[token], Grant(f"token{token}", "train")
+        ended, self.grants[token] = self.grants[token], Grant(f"token{token}", "train", run=self.grants[token].run)
         while client := next((client for client in self.clients.values() if client.grant is ended), None):
             self.core.presence.token_ended(client.connection, "the token is revoked", self.now)
             self.start_effects()
@@ -231,9 +242,7 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
     @precondition(lambda self: hasattr(self, "core"))
     @invariant()
     def a_task_has_two_clients_at_most_and_both_sides_agree_on_them(self) -> None:
-        assigned = Counter(
-            (task.round, task.user) for client in self.clients.values() for task in client.tasks.values()
-        )
+        assigned = Counter(key_of(task) for client in self.clients.values() for task in client.tasks.values())
         assert all(times <= MOST_HOLDERS for times in assigned.values())
         for key in {lease.key for lease in self.leases}:
             holders = self.leases.holders(key)
@@ -322,20 +331,22 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
         if self.all_decline:
             self.check_that_declined_tasks_are_abandoned()
         else:
-            self.check_that_one_client_gets_all_tasks()
+            self.check_that_new_clients_get_all_tasks()
 
-    def open_tasks(self) -> set[tuple[int, str]]:
+    def open_tasks(self) -> set[TaskKey]:
         return {key for key, task in self.tasks().items() if not self.stream.is_over(task)}
 
-    def check_that_one_client_gets_all_tasks(self) -> None:
+    def check_that_new_clients_get_all_tasks(self) -> None:
+        """A client with a token for ``SHOP`` must get that run's tasks, and then one for all runs must get the rest."""
         open_tasks = self.open_tasks()
-        self.connect("c77", Grant("new", "train"), resumes=False)
-        (client,) = self.clients.values()
-        for _ in range(USERS * 2):
-            self.send(client, Ready())
-        for _ in range(USERS * 2 + 2):
-            self.settle(fetch=True)
-        assert {(task.round, task.user) for task in client.tasks.values()} == open_tasks
+        for name, grant in (("c76", Grant("public", "train", run=SHOP)), ("c77", Grant("new", "train"))):
+            self.connect(name, grant, resumes=False)
+            *_, client = self.clients.values()
+            self.send(client, Ready(tasks=USERS * 2))
+            for _ in range(len(self.broker.tasks) + 2):
+                self.settle(fetch=True)
+            assert set(map(key_of, client.tasks.values())) == {key for key in open_tasks if grant.opens(key[0])}
+            open_tasks = {key for key in open_tasks if not grant.opens(key[0])}
         tasks = self.broker.tasks.values()
         assert all(task.acknowledged for task in tasks if self.stream.is_over(self.task_of(task.stored.event.data)))
 
