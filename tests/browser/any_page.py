@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from playwright.async_api import Browser, ConsoleMessage, Dialog, Page, WebSocket, Worker
@@ -21,6 +22,9 @@ from starlette.routing import Route
 
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.helper.folder import HelperFolder
+from fedbus.agents.helper.service import Helper
+from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.web import listening, serving
@@ -33,6 +37,7 @@ from tests.small_data import sources
 EXAMPLES = Path(__file__).parents[2] / "docs" / "examples" / "any_page"
 PERCEPTRON = DEFAULT_ARTIFACTS.with_name("perceptron")
 """The smallest of the shipped models."""
+HELPERS = ("own", "north")
 EXAMPLE_GATEWAY, EXAMPLE_TOKEN = "https://school.example", "TOKEN"
 
 
@@ -163,6 +168,19 @@ class School:
         if go:
             await self.system.bus.publish(RoundStarted(run=run, round=1))
         return await self.token(run)
+
+    @contextlib.asynccontextmanager
+    async def helpers(self) -> AsyncIterator[None]:
+        """Run the ``HELPERS`` of protected runs until the block ends."""
+        async with asyncio.TaskGroup() as group, contextlib.AsyncExitStack() as stack:
+            for name in HELPERS:
+                token, record = new_token("help", helper=name)
+                await self.system.bus.tokens.put(record)
+                address = partial(Address, self.site.gateway, token)
+                stack.callback(
+                    group.create_task(Helper(address, HelperFolder(self.system.folder / name, name)).serve()).cancel
+                )
+            yield
 
 
 @contextlib.asynccontextmanager

@@ -18,13 +18,11 @@ from playwright.async_api import Browser, Route
 
 from fedbus.agents.core.privacy.client_rules import blank
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UpdateSubmitted
-from fedbus.agents.helper.folder import HelperFolder
-from fedbus.agents.helper.service import Helper
-from fedbus.agents.runtime.address import Address
-from fedbus.bus.schemas.tokens import id_of, new_token
-from tests.browser.any_page import School, Visitor, school_with_site
+from fedbus.bus.schemas.tokens import id_of
+from tests.browser.any_page import HELPERS, School, Visitor, school_with_site
 from tests.browser.any_page_steps import until
 from tests.browser.system import TOKEN
+from tests.browser.test_protected_runs import USED_ROUNDS
 from tests.conftest import wait_for
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -271,7 +269,9 @@ async def test_own_examples_train_once_a_round_after_consent_and_never_leave(sch
         await page.answer(1)
         await page.offer(2)
         assert page.visitor.sockets == []
-        assert OWN in await page.answer(2)
+        text = await page.answer(2)
+        assert OWN in text
+        assert "Other visitors can download the model" in text
         await page.reaches("waiting")
         await page.do("client.use([picture, picture], ['bag', 8])")
         await page.do("""() => {
@@ -317,23 +317,40 @@ async def test_own_examples_shape_no_state_that_the_next_visitor_downloads(schoo
 
 
 @pytest.mark.large
+async def test_a_protected_run_gets_own_examples_as_often_as_its_terms_allow_and_no_figures_about_them(
+    school: School, chromium: Browser
+) -> None:
+    token = await school.start(
+        "noisy", users=20, rounds=4, fraction=0.5, protection={"helpers": HELPERS, "force": True}
+    )
+    async with school.helpers(), tab(school, chromium, token) as page:
+        await page.do(USE)
+        await page.do("void client.subscribe(() => (window.error ??= client.state.error))")
+        text = await page.join()
+        assert OWN in text
+        assert "only the sum of at least 10 updates, with noise" in text
+        assert (await page.reaches("finished"))["updates"] == 40
+        assert await page.do(USED_ROUNDS) == [[1, 2]]
+        assert "as often as the run's terms allow" in await page.do("error.message")
+        events = await school.system.events_until("noisy", RunFinished)
+    assert events[-1].model_dump()["status"] == "completed"
+    assert {event.metrics for event in events if isinstance(event, UpdateSubmitted)} == {blank("browser")}
+    assert {(each["images_seen"], len(each)) for each in page.sent("progress")} == {(0, 4)}
+    assert not page.sent("task.failed")
+
+
+@pytest.mark.large
 async def test_a_protected_run_gets_masked_updates_and_a_later_plain_run_is_refused(
     tmp_path: Path, client_page: Path, chromium: Browser
 ) -> None:
     async with contextlib.AsyncExitStack() as stack:
         school = await stack.enter_async_context(school_with_site(tmp_path, client_page))
-        await school.start("masked", protection={"helpers": ("own", "north"), "min_users": 2, "noise": 0})
+        await school.start("masked", protection={"helpers": HELPERS, "min_users": 2, "noise": 0})
         page = await stack.enter_async_context(tab(school, chromium, await school.token(None)))
         await page.do("client.start()")
         await page.reaches("waiting")
         assert await page.do("offers.length") == 0, "the terms are unknown until the helpers have signed them"
-        group = await stack.enter_async_context(asyncio.TaskGroup())
-        for name in ("own", "north"):
-            token, record = new_token("help", helper=name)
-            await school.system.bus.tokens.put(record)
-            address = Address(school.site.gateway, token)
-            helper = Helper(lambda address=address: address, HelperFolder(tmp_path / name, name))  # type: ignore[misc]
-            stack.callback(group.create_task(helper.serve()).cancel)
+        await stack.enter_async_context(school.helpers())
         assert "What the model learns" in str((await page.offer(1))["unprotected"])
         assert "at least 0.5 is required" in await page.do(f"{USE}.catch(({{ message }}) => message)")
         assert "The operator and the helper north would have to work together" in await page.answer(1)

@@ -13,6 +13,8 @@ import { FedbusError } from './errors';
 
 /** Milliseconds for a request. The browser may first ask the visitor for access to the local network. */
 const TIMEOUT_MS = 30_000;
+/** A page's token is public, and it opens the run's models and events. */
+const OTHER_VISITORS = 'Other visitors can download the model, and read what your device reports beside its update.';
 /** The fields of a run in the gateway's list that a client needs. */
 const RunLine = record({
   run: text(),
@@ -96,8 +98,9 @@ export class Gateway {
     const intro = `This page can use your device to train a model for ${new URL(this.url).host}.`;
     const sends = open.length > 0 ? all('sent') : explain({ state: 'open', terms: null }, policy, null).sent;
     const runs = open.map(({ run }) => run);
-    const text = [intro, ...all('summary'), downloads].join(' ');
-    const offer = { gateway: this.url, runs, downloads, sends, unprotected: all('unprotected'), text };
+    const text = [intro, ...all('summary'), ...(own ? [OTHER_VISITORS] : []), downloads].join(' ');
+    const unprotected = [...all('unprotected'), OTHER_VISITORS];
+    const offer = { gateway: this.url, runs, downloads, sends, unprotected, text };
     const ownTerms = terms[runs.indexOf(own?.run ?? '')];
     return { offer, policy, own: ownTerms === undefined ? null : { run: own!.run, noun: own!.noun, terms: ownTerms } };
   }

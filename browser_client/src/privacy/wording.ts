@@ -114,7 +114,8 @@ function promises(terms: Terms, own: string | null): readonly string[] {
     `Your update is masked on this device. The operator gets only the sum of at least ${min_users} updates${withNoise}. ` +
       `The operator and ${helpers} would have to work together to see yours${withoutNoise}.`,
     aboutNoise(terms),
-    'This assumes that the page does what it says and that the other users are real. The operator controls both.' +
+    'This assumes that the page does what it says and that the other users are real. Whoever serves the page controls ' +
+      'its code, and the operator controls the users.' +
       (own === null
         ? ''
         : " The operator can compute simulated users' updates, so among them only the noise hides yours."),

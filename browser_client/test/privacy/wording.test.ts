@@ -36,7 +36,7 @@ const CASES: readonly [string, Offer, string | null, string[], string[]][] = [
       'only the sum of at least 10 updates, with noise',
       'The operator and the helper north would have to work together to see yours without noise.',
       `${TRIED} It is too weak for a formal promise (ε = 47).`,
-      'The operator controls both.',
+      'Whoever serves the page controls its code, and the operator controls the users.',
     ],
     [PROMISE, 'asynchronous'],
   ],
