@@ -25,7 +25,7 @@ const IDLE: ClientState = {
   engine: '',
   error: null,
 };
-/** Milliseconds between two questions while a run waits for its helpers. */
+/** Milliseconds between two polls while a run waits for its helpers. */
 const POLL_MS = 3_000;
 
 /** This page as a client of a gateway. Creating it starts no worker and sends no request. */

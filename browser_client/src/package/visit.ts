@@ -1,6 +1,5 @@
 /** A page that trains for a gateway, from the visitor's consent to the end. The package loads it only after consent. */
 import { sleep } from '../objects/requests';
-import { randomName } from '../tab/settings';
 import { TabClient, type TabOptions } from '../tab/tab_client';
 import type { ClientOptions, StateWith } from './api';
 import type { Agreement, Gateway, Survey } from './offer';
@@ -9,7 +8,7 @@ import type { Converted, Problem } from './worker/messages';
 /** The fields of a client's state that have a value now. The others keep theirs. */
 export type VisitState = Partial<StateWith<Problem>> & Pick<StateWith<Problem>, 'phase' | 'error'>;
 
-/** Milliseconds between two questions whether the run is over. They double up to the limit while there is no task. */
+/** Milliseconds between two polls for the run's end. The interval doubles up to the limit while there is no task. */
 const FIRST_POLL_MS = 1_000;
 const MAX_POLL_MS = 60_000;
 /** Milliseconds after which an engine that has not started makes the page look for missing files. */
@@ -28,6 +27,9 @@ const usedRounds = new Map<string, readonly number[]>();
 
 type Settings = Pick<TabOptions, 'engine' | 'wasmFolder' | 'renamed' | 'threads' | 'makeWorker'>;
 
+/** Return a name with 64 random bits. Whoever guesses it can replace the client, because the token is public. */
+const secretName = (): string => `page-${crypto.getRandomValues(new BigUint64Array(1))[0]!.toString(36)}`;
+
 export class Visit extends TabClient {
   readonly #gateway: string;
   #hasEnded = false;
@@ -35,7 +37,7 @@ export class Visit extends TabClient {
   /** `updates` is the number of accepted updates in earlier visits. Nothing is reported after `end`. */
   constructor(
     settings: Settings,
-    { name = randomName('page', Math.random), keepScreenOn = false }: ClientOptions,
+    { name = secretName(), keepScreenOn = false }: ClientOptions,
     gateway: Gateway,
     survey: Survey,
     updates: number,
@@ -95,7 +97,7 @@ export class Visit extends TabClient {
     return undefined;
   }
 
-  /** Ask again and again, because a gateway does not tell its clients that a run is over. */
+  /** Poll the list of runs, because a gateway does not tell its clients that a run is over. */
   async #awaitEndOfRun(gateway: Gateway, onOver: () => void): Promise<void> {
     for (let delay = FIRST_POLL_MS; !this.#hasEnded;) {
       const before = this.view.done;

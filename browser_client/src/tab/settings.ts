@@ -108,15 +108,15 @@ export function gatewayBase(requested: string | null, page: URL): string {
   return url.origin.replace(/^ws/, 'http') + url.pathname.replace(/\/ws\/?$/, '').replace(/\/*$/, '/');
 }
 
-export function randomName(prefix: string, random: () => number): string {
+function randomName(random: () => number): string {
   const digits = Math.floor(random() * 36 ** 6).toString(36);
-  return `${prefix}-${digits.padStart(6, '0')}`;
+  return `tab-${digits.padStart(6, '0')}`;
 }
 
 function clientName(requested: string | null, from: BrowserEnvironment): string {
   const known = requested ?? from.session.getItem('fedbus.client');
   if (known !== null && NAME.test(known)) return known;
-  const generated = randomName('tab', from.random);
+  const generated = randomName(from.random);
   from.session.setItem('fedbus.client', generated);
   return generated;
 }

@@ -38,7 +38,7 @@ interface OpenEngine {
 export class Interrupted extends Error {}
 
 /** The work needs more memory than this browser has. */
-export class TooLargeError extends CheckError {
+class TooLargeError extends CheckError {
   readonly code = 'model_too_large';
 }
 

@@ -27,7 +27,7 @@ export function h<Tag extends keyof HTMLElementTagNameMap>(
 export const button = (text: string, onclick: () => unknown, part = ''): HTMLButtonElement =>
   h('button', `button ${part}`, { onclick }, text);
 
-/** Show a text, or hide the node if there is none. The same text is not set again, or screen readers would repeat it. */
+/** Show a text, or hide the node if there is none. Skip an unchanged text, which screen readers would repeat. */
 export function say(node: HTMLElement, text = ''): void {
   if (node.textContent !== text) node.textContent = text;
   // Otherwise a visitor with a keyboard would lose their place when a button disappears.

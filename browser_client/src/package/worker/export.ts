@@ -55,7 +55,7 @@ export function withUnused(used: readonly string[], outputs: readonly string[]):
   return [...names];
 }
 
-/** Keep a number as it was written, if the browser can. Python tells 1.0 from 1 in the settings of a model. */
+/** Keep a number as it was written, if the browser can. Python distinguishes 1.0 from 1 in the settings of a model. */
 function keepNumber(_: string, value: unknown, context?: { source?: string }): unknown {
   const { rawJSON } = JSON as { rawJSON?: (source: string) => unknown };
   return typeof value === 'number' && rawJSON && context?.source ? rawJSON(context.source) : value;

@@ -1,4 +1,4 @@
-/** The worker of fedbus-client. Its name says what it is: a `Model`, or a client's trainer or timer. */
+/** The worker of fedbus-client. Its name selects its job: a `Model`, or a client's trainer or timer. */
 import { byPreference } from '../../training/choice';
 import type { EngineMaker } from '../../training/engine';
 import { Interrupted, yieldToEvents } from '../../training/engine_pool';
