@@ -280,9 +280,9 @@ CHECKS = {
     "UserSummary.lowest": "list(UserAccuracy, 1, MOST_LISTED)",
     # The JSON Schema of these fields does not show their form.
     "ClassScores.confusion": f"listOr({_MATRIX}, {_SPARSE_MATRIX})",
-    # `used_classes` is the number of outputs that a page has named, in a model that it has exported.
+    # `used_classes` are the classes that a page has named, in a model that it has exported.
     "Manifest.base": "optional(record({ resizing: optional(Resizing), processor: anything, "
-    "used_classes: optional(integer(2)) }))",
+    "used_classes: optional(list(text(), 2)) }))",
     "UploadEntry.options": "named(listOr(list(text()), scalar))",
     "Manifest.model": "byField({ values: VectorSpec, vocabulary: TextClassifierSpec, tokens: TextSpec }, ImageSpec)",
 }

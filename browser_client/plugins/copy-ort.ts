@@ -28,7 +28,9 @@ export function copyOrtPlugin(): Plugin {
     generateBundle() {
       for (const [name, files] of Object.entries(FILES)) {
         for (const fileName of files) {
-          const source = readFileSync(join(ortFolder(name as keyof typeof FILES), fileName));
+          const bytes = readFileSync(join(ortFolder(name as keyof typeof FILES), fileName));
+          // The source maps are not copied, and development servers complain about missing ones.
+          const source = fileName.endsWith('.mjs') ? String(bytes).replace(/^\/\/# sourceMappingURL=.*$/m, '') : bytes;
           this.emitFile({ type: 'asset', fileName, source });
         }
       }

@@ -223,6 +223,8 @@ async def test_each_refusal_says_what_to_do_before_anybody_is_asked(school: Scho
             assert failure.startswith(f"{code}: ")
             assert advice in failure
             assert await page.do("offers.length") == 0
+        misspelt = "try { new client.constructor('/', { consent() {}, tokn: '' }) } catch (error) { error.message }"
+        assert await page.do(misspelt) == "A client has no option `tokn`."
         assert not [
             each for each in page.visitor.requests if site.origin in each.url and "authorization" in each.headers
         ]
@@ -276,10 +278,11 @@ async def test_own_examples_train_once_a_round_after_consent_and_never_leave(sch
         await page.do("client.use([picture, picture], ['bag', 8])")
         await page.do("""() => {
           const end = client.subscribe(() => client.state.updates > 0 && (end(), client.stop(), client.start()));
+          client.subscribe(() => client.state.own && (window.ownRounds ??= new Set()).add(client.state.round));
         }""")
         await school.system.bus.publish(RoundStarted(run="own", round=1))
         await page.reaches("finished")
-        assert await own_updates(school, "own") == [1, 2]
+        assert await own_updates(school, "own") == await page.do("[...ownRounds]") == [1, 2]
         assert await page.do("offers.length") == 2
     assert {each.method for each in page.visitor.requests} <= {"GET", "HEAD"}
     sent = b"".join(frame.encode() if isinstance(frame, str) else frame for frame in page.visitor.frames)

@@ -180,7 +180,6 @@ async def test_mistakes_in_attributes_are_explained_until_they_are_corrected(sch
         await expect(page.get_by_role("alert")).to_contain_text("`device` must be")
         await change("device", "wasm")
         await change("model", "missing/")
-        await button(page, "Load the model").click()
         await expect(page.get_by_role("alert")).to_contain_text("missing/manifest.json")
         await change("model", "default/")
         await expect(page.locator("[part~=class]")).to_have_count(10)

@@ -196,7 +196,8 @@ async def test_an_export_loads_with_its_weights_and_classes(server: Server, chro
     assert loaded == trained
     assert loaded[0] == ["flat", "bag"]
     zipfile.ZipFile(io.BytesIO(base64.b64decode(packed))).extractall(tmp_path)
-    assert load_manifest(tmp_path).model.classes[7:] == ("sneaker", "unused 8", "ankle boot")
+    first, *others = load_manifest(tmp_path).model.classes
+    assert (first, others[-3:]) == ("flat", ["sneaker", "bag", "ankle boot"])
 
 
 @pytest.mark.large

@@ -150,7 +150,7 @@ def check_labelled(dataset: Dataset, folder: Path, indices: Iterable[int], purpo
         raise DataMismatchError(
             f"{purpose} a label for every example of {folder}; without one: {some_of(missing)}",
             hint="label or remove them, and prepare the data again; tables have labels in a column, and images in "
-            "the names of their folders",
+            "the names of their folders. If the model has other classes, build it with --labels",
         )
 
 

@@ -13,7 +13,7 @@ from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connectio
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.bus.schemas.subjects import valid_token
+from fedbus.bus.schemas.subjects import events_of, valid_token
 from fedbus.bus.schemas.tokens import ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token
 
 app = typer.Typer(
@@ -95,11 +95,16 @@ async def create(
     token, record = new_token(parse_role(role), helper=helper, run=run, note=note[:100], limits=limits, expires=until)
     async with connected("token", writes=True) as bus:
         await bus.tokens.put(record)
+        is_unknown = run is not None and await bus.newest(events_of(run)) is None
     typer.echo(token)
     errors.print(f"token {record.id}, role {record.role}{_limits(record)}. It cannot be shown again.", style="dim")
     if run is not None:
         for line in _how_to_use(token, record):
             errors.print(line, soft_wrap=True)
+    if is_unknown:
+        errors.print(
+            f"There is no run {run} yet. Its clients wait until `fedbus run start --name {run}`.", soft_wrap=True
+        )
 
 
 @app.command("list")

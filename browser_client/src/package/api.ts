@@ -57,7 +57,7 @@ export interface Progress {
 
 export interface LoadOptions {
   device?: Device;
-  /** Names for the first outputs. So a model with ten outputs can learn two classes of your own. */
+  /** The classes to use. One that the model knows keeps its output, and new ones take the first free outputs. */
   classes?: readonly string[];
   /** Receives the bytes of the model's files. */
   onProgress?: (bytes: Progress) => void;
@@ -149,6 +149,8 @@ export interface StateWith<Problem> {
   /** The completed part of that task, from 0 to 1, and the loss of its latest step. */
   readonly share: number;
   readonly loss: number | null;
+  /** True if that task trains on the visitor's own examples. */
+  readonly own: boolean;
   /** The number of updates that the gateway has accepted from this client. */
   readonly updates: number;
   readonly engine: string;

@@ -83,7 +83,7 @@ export class WorkerCalls {
         try {
           post({ type: 'call', method, request, options: typeof options === 'object' && Object.keys(options) });
         } catch (error) {
-          const hint = 'An image of another site needs `crossorigin`, and that site must allow it.';
+          const hint = 'Give images, arrays or strings. An image of another site needs `crossorigin`.';
           reject(new FedbusError('examples', (error as Error).message, hint));
         }
       }, reject);

@@ -1,4 +1,4 @@
-/** The errors of fedbus-client, each with advice. docs/errors.md describes the codes. */
+/** The errors of fedbus-client, each with advice. The package's README describes the codes. */
 
 const NEW_TOKEN = "The gateway's operator makes one with `fedbus token create --role train --run NAME`.";
 const RETRY = 'Check the connection, and try again.';
@@ -6,7 +6,7 @@ const RETRY = 'Check the connection, and try again.';
 const HINTS: Readonly<Record<string, string>> = {
   closed: 'Load the model again.',
   content_policy: "Add the sources that the README of fedbus-client lists to the page's policy.",
-  files: "Put the package's files beside client.js, or name their folder in `env.files`.",
+  files: "Put the package's files beside client.js, or name their folder in `env.files`. Vite needs `optimizeDeps`.",
   local_network: "Allow the local network in the site's settings of the browser.",
   mixed_content: 'Serve it over HTTPS too.',
   no_run: 'Try again when the operator has started it.',

@@ -21,7 +21,8 @@ export class Model {
   readonly #calls: WorkerCalls;
 
   private constructor(calls: unknown) {
-    this.#calls = calls as WorkerCalls;
+    if (!(calls instanceof WorkerCalls)) throw new FedbusError('options', 'write `await Model.load(…)`');
+    this.#calls = calls;
   }
 
   /** Load the address of a folder or ZIP file, a ZIP file itself, or the files of a folder. Each file is verified. */

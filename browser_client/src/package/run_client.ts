@@ -15,12 +15,14 @@ export type ClientState = StateWith<FedbusError>;
 
 type Own = Converted & OwnKind;
 
+const OPTIONS: readonly (keyof ClientOptions)[] = ['token', 'consent', 'name', 'device', 'keepScreenOn'];
 const IDLE: ClientState = {
   phase: 'idle',
   run: null,
   round: null,
   share: 0,
   loss: null,
+  own: false,
   updates: 0,
   engine: '',
   error: null,
@@ -44,12 +46,10 @@ export class Client {
 
   constructor(gateway: string | URL, options: ClientOptions) {
     if (typeof options?.consent !== 'function') {
-      throw new FedbusError(
-        'options',
-        'the option `consent` is missing',
-        'Try `consent: ({ text }) => confirm(text)`.',
-      );
+      throw new FedbusError('options', '`consent` must be a function', 'Try `consent: ({ text }) => confirm(text)`.');
     }
+    const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name as never));
+    if (unknown) throw new FedbusError('options', `a client has no option \`${unknown}\``);
     if (options.name !== undefined && !NAME.test(options.name)) {
       throw new FedbusError('options', '`name` must have 1 to 64 letters, digits, - or _');
     }
@@ -131,7 +131,7 @@ export class Client {
       throw new FedbusError('options', `the gateway's address "${this.#address}" must begin with https:// or http://`);
     }
     const url = reachableUrl(this.#address);
-    return new Gateway(gatewayBase(url.href, url), this.#options.token ?? '');
+    return new Gateway(gatewayBase(url.href, url), this.#options.token?.trim() ?? '');
   }
 
   async #begin(settings: ReturnType<typeof engineSettings>, signal: AbortSignal): Promise<void> {

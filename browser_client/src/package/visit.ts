@@ -112,10 +112,10 @@ export class Visit extends TabClient {
 
   #describe(): VisitState {
     const { view, state } = this;
-    const { task = null, progress = null } = view.current ?? view.shown ?? {};
+    const { task = null, progress = null, contents } = view.current ?? view.shown ?? {};
     const share = view.current === null ? 1 : (progress?.share ?? 0);
     return {
-      ...(task && { run: task.run, round: task.round, share }),
+      ...(task && { run: task.run, round: task.round, share, own: contents?.own === true }),
       ...(typeof progress?.loss === 'number' && { loss: progress.loss }),
       phase: state === 'error' ? 'failed' : state === 'idle' ? 'paused' : state,
       engine: view.engine,

@@ -1,6 +1,6 @@
 /** Reads and writes safetensors files: weights, and shards, which have the examples of one user in a single tensor. */
 import { bytesOf } from '../schemas/bytes';
-import { anything, CheckError, integer, list, literal, named, pair, parseJson, record } from '../schemas/checks';
+import { anything, CheckError, integer, list, literal, named, pair, parseJson, record, text } from '../schemas/checks';
 import type { TrainableTensor } from '../schemas/generated/manifest';
 import { sizeOf } from './manifest';
 
@@ -66,12 +66,22 @@ function writeFile(entries: object, data: ArrayBufferView): Uint8Array<ArrayBuff
   return bytesOf([BigUint64Array.of(BigInt(header.length)), header, data]);
 }
 
+type Metadata = Readonly<Partial<Record<string, string>>>;
+
+/** Return the texts in the header of a file with weights. Throws CheckError. */
+export const readMetadata = (file: Uint8Array<ArrayBuffer>): Metadata =>
+  named(text(null, file.length))(readHeader(file, 'weights').entries.__metadata__ ?? {}, 'weights');
+
 /** Return a file with each of the tensors that make up `parameters`. */
-export function writeWeights(tensors: readonly TrainableTensor[], parameters: Float32Array): Uint8Array<ArrayBuffer> {
+export function writeWeights(
+  tensors: readonly TrainableTensor[],
+  parameters: Float32Array,
+  metadata: Metadata = {},
+): Uint8Array<ArrayBuffer> {
   const entries = tensors.map(({ name, shape, offset }) => {
     return [name, { dtype: 'F32', shape, data_offsets: [4 * offset, 4 * (offset + sizeOf(shape))] }] as const;
   });
-  return writeFile({ __metadata__: { format: 'pt' }, ...Object.fromEntries(entries) }, parameters);
+  return writeFile({ __metadata__: { format: 'pt', ...metadata }, ...Object.fromEntries(entries) }, parameters);
 }
 
 /**

@@ -1,7 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { Converter } from '../../src/package/worker/examples';
-import { withUnused } from '../../src/package/worker/export';
 import { fit } from '../../src/package/worker/fit';
 import { type FitRequest, planFit } from '../../src/package/worker/fit_plan';
 import type { Loaded } from '../../src/package/worker/load';
@@ -60,20 +59,26 @@ test.each([
 });
 
 test('classes are from two names to one for each output, with at most 200 characters', () => {
-  for (const names of [['a', 'b'.repeat(200)], [...'abcdefghij']]) expect(classesOf(PERCEPTRON, names)).toEqual(names);
+  for (const names of [['a', 'b'.repeat(200)], [...'abcdefghij']])
+    expect(classesOf(PERCEPTRON, names).names).toEqual(names);
   for (const names of [['a'], ['a', 'a'], ['a', ' '], ['a', 'b'.repeat(201)], [...'abcdefghijk']]) {
     expect(() => classesOf(PERCEPTRON, names)).toThrow('classes');
   }
 });
 
-test('unused outputs get names that differ from all others', () => {
-  expect(withUnused(['c', 'unused 2'], ['a', 'b', 'c', 'unused 3', 'e'])).toEqual([
-    'c',
-    'unused 2',
-    'unused 3',
-    'unused 4',
-    'e',
-  ]);
+test('a class that the model knows keeps its output, and new ones take the first free outputs', () => {
+  const [first, , third] = PERCEPTRON.model.classes;
+  const { names, outputs } = classesOf(PERCEPTRON, [third!, 'new', first!, 'newer']);
+  expect(outputs).toEqual([2, 1, 0, 3]);
+  const logits = Float32Array.of(0, 0, 5, 0, 9, 0, 0, 0, 0, 0);
+  expect(new Scores(names, null, outputs).predictions(logits, 1)[0]!.label).toBe(third);
+});
+
+test('weights are refused if they were saved with the classes in another order', () => {
+  const files = (...names: string[]) => new WeightFiles(PERCEPTRON, classesOf(PERCEPTRON, names), {});
+  const saved = files('ring', 'box').write(new Float32Array(PERCEPTRON.trainable_count));
+  expect(files('ring', 'box', 'star').read(saved)).toHaveLength(PERCEPTRON.trainable_count);
+  expect(() => files('box', 'ring').read(saved)).toThrow('"box" at another output');
 });
 
 test('a number is an index, unless another class has it as its name', async () => {
@@ -121,7 +126,7 @@ test.each(['model.q.weight', 'q.weight', 'base_model.model.q.weight', 'query.wei
     const tensor = { name: 'model.q.weight', shape: [2], offset: 0 };
     const model = { tokens: 4, vocabulary: 9, padding: 0, classes: ['a', 'b'] };
     const manifest = { ...PERCEPTRON, model, trainable: [tensor], trainable_count: 2 };
-    const files = new WeightFiles(manifest, { tensors: { 'query.weight': tensor.name } });
+    const files = new WeightFiles(manifest, classesOf(manifest, null), { tensors: { 'query.weight': tensor.name } });
     expect([...files.read(writeWeights([{ ...tensor, name }], Float32Array.of(1, 2)))]).toEqual([1, 2]);
   },
 );

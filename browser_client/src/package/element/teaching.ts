@@ -23,7 +23,7 @@ async function outlineOf(address: string, signal: AbortSignal): Promise<Outline 
     url.pathname = url.pathname.replace(/(\/manifest\.json|\/*)$/, '/manifest.json');
     const { model, base } = await (await fetch(url, { signal })).json();
     const input = 'values' in model ? 'vectors' : 'tokens' in model ? 'texts' : 'images';
-    return { input, classes: model.quantity ? [] : model.classes.slice(0, base?.used_classes ?? undefined) };
+    return { input, classes: model.quantity ? [] : (base?.used_classes ?? model.classes) };
   } catch {
     // `Model.load` says what is wrong.
     return null;
@@ -224,9 +224,11 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
 
   box.hidden = true;
   void outlineOf(address, signal).then((outline) => {
-    if (outline) build(outline);
+    if (outline && named?.length !== 1) build(outline);
     box.hidden = false;
     set({});
+    // Show a mistake in the attributes at once. `Model.load` finds it before it downloads an engine.
+    if (named?.length === 1 || (!outline && !/\.zip($|[?#])/i.test(address))) load().catch(fail);
   });
 }
 

@@ -26,7 +26,7 @@ export const continuesTexts = ({ model }: Manifest): boolean => 'tokens' in mode
 export class Converter {
   readonly #texts: Texts;
 
-  /** `classes` are the names of the first outputs. `read` returns a file of the manifest. */
+  /** `classes` are those that labels refer to. `read` returns a file of the manifest. */
   constructor(
     private readonly manifest: Manifest,
     private readonly classes: readonly string[],

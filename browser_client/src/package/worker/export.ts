@@ -4,6 +4,7 @@ import { sha256Hex } from '../../objects/store';
 import { ORT_TRAINING } from '../../schemas/generated/constants';
 import { offered } from '../../training/manifest';
 import { MANIFEST, type ModelFiles, TRAINABLE } from './model_files';
+import type { Classes } from './options';
 
 /** The roles that a model with frozen layers also has for `ort-training`, although no engine opens them. */
 const OF_ORT_TRAINING = /^(training_model|eval_model|checkpoint)$/;
@@ -15,11 +16,11 @@ interface WrittenManifest {
   base: object;
 }
 
-/** Return a ZIP file of the model with other parameters. `classes` replace the first ones of the manifest. */
+/** Return a ZIP file of the model with other parameters. The page's classes replace those of their outputs. */
 export async function exportModel(
   files: ModelFiles,
   parameters: Float32Array<ArrayBuffer>,
-  classes: readonly string[],
+  { names, outputs }: Classes,
 ): Promise<Blob> {
   const { manifest } = files;
   const written = JSON.parse(files.json, keepNumber) as WrittenManifest;
@@ -37,22 +38,13 @@ export async function exportModel(
   }
   written.files = Object.fromEntries(roles.map((role) => [role, written.files[role]!]));
   written.files[TRAINABLE]!.sha256 = await sha256Hex(trainable);
-  written.model.classes = withUnused(classes, manifest.model.classes);
-  const isPart = classes.length < manifest.model.classes.length;
-  const base = { ...written.base, used_classes: isPart ? classes.length : undefined };
+  const renamed = new Map(outputs.map((output, at) => [output, names[at]!]));
+  const classes = (written.model.classes = manifest.model.classes.map((name, at) => renamed.get(at) ?? name));
+  const usesAll = classes.every((name, at) => name === names[at]);
+  const base = { ...written.base, used_classes: usesAll ? undefined : names };
   contents[MANIFEST] = new TextEncoder().encode(JSON.stringify({ ...written, engines, prefix: null, base }, null, 2));
   // Weights hardly compress.
   return new Blob([zipSync(contents, { level: 0 }) as Uint8Array<ArrayBuffer>], { type: 'application/zip' });
-}
-
-/** Return a different name for each of a model's outputs. Those after the `used` ones keep theirs if it is free. */
-export function withUnused(used: readonly string[], outputs: readonly string[]): string[] {
-  const names = new Set(used);
-  for (let name of outputs.slice(used.length)) {
-    for (let number = names.size; names.has(name); number++) name = `unused ${number}`;
-    names.add(name);
-  }
-  return [...names];
 }
 
 /** Keep a number as it was written, if the browser can. Python distinguishes 1.0 from 1 in the settings of a model. */

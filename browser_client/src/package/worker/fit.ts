@@ -113,12 +113,15 @@ class Training {
   }
 
   #step(engine: Engine, { shard, truths, features }: Prepared, indices: readonly number[]): Promise<number> {
-    const { scores } = this.model;
-    const targets = indices.flatMap((index) => shard.targets?.(index, truths[index]!) ?? truths[index]!);
+    const { scores, classes } = this.model;
     const inputs = features.ofExamples(indices);
-    return scores.quantity === null
-      ? engine.trainStep(inputs, targets)
-      : engine.trainTowards!(inputs, scores.targetsOf(targets));
+    if (scores.quantity !== null)
+      return engine.trainTowards!(inputs, scores.targetsOf(indices.map((at) => truths[at]!)));
+    const outputOf = (at: number): number => classes.outputs[truths[at]!]!;
+    return engine.trainStep(
+      inputs,
+      indices.flatMap((at) => shard.targets?.(at, outputOf(at)) ?? outputOf(at)),
+    );
   }
 
   async #validate(engine: Engine, data: Prepared, indices: readonly number[]): Promise<Evaluation> {

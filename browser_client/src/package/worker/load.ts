@@ -12,7 +12,7 @@ import type { About, Progress } from '../api';
 import { Converter, inputOf, quantityOf } from './examples';
 import type { Call, Source } from './messages';
 import { ModelFiles, TRAINABLE, waitBriefly } from './model_files';
-import { classesOf } from './options';
+import { type Classes, classesOf } from './options';
 import { InputError } from './problems';
 import { Scores } from './scores';
 import { type Origin, WeightFiles } from './weights';
@@ -30,7 +30,7 @@ export interface Loaded {
   readonly job: Job;
   readonly pool: EnginePool;
   readonly taskType: TaskType;
-  readonly classes: readonly string[];
+  readonly classes: Classes;
   readonly converter: Converter;
   readonly scores: Scores;
   readonly weightFiles: WeightFiles;
@@ -72,7 +72,7 @@ export async function load(
       name: manifest.name,
       input: inputOf(manifest),
       shape: inputShape(manifest.model),
-      classes,
+      classes: classes.names,
       engine: event.engine,
       threads: usesGpu ? 1 : settings.threads,
       reason: event.reason + (isLimited ? '; more threads need a cross-origin isolated page' : ''),
@@ -97,9 +97,9 @@ export async function load(
     pool,
     taskType,
     classes,
-    converter: new Converter(manifest, classes, async () => tokenizer!),
-    scores: new Scores(classes, quantityOf(manifest)),
-    weightFiles: new WeightFiles(manifest, (JSON.parse(files.json) as { base?: Origin }).base ?? {}),
+    converter: new Converter(manifest, classes.names, async () => tokenizer!),
+    scores: new Scores(classes.names, quantityOf(manifest), classes.outputs),
+    weightFiles: new WeightFiles(manifest, classes, (JSON.parse(files.json) as { base?: Origin }).base ?? {}),
     results: new MemoryResults(),
     parameters: new Float32Array(trainable!.slice().buffer),
     trainedEpochs: 0,

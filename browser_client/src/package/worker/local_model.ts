@@ -13,6 +13,7 @@ import { dataOf, forward, shardOf } from './forward';
 import { load, type Loaded, type LoadRequest } from './load';
 import type { Call, Converted, Labelled, SentExample } from './messages';
 import { integerOption } from './options';
+import { hinting, WEIGHTS_HINT } from './problems';
 import { download } from './sources';
 
 /** What the model tells its page beside the results of calls. */
@@ -66,7 +67,7 @@ export class LocalModel {
 
   /** `source` is an address or a file. */
   async restore(source: string | Blob): Promise<void> {
-    const file = typeof source === 'string' ? await download(source) : source;
+    const file = typeof source === 'string' ? await download(source).catch(hinting(WEIGHTS_HINT)) : source;
     this.#model.parameters = this.#model.weightFiles.read(new Uint8Array(await file.arrayBuffer()));
   }
 
@@ -81,7 +82,7 @@ export class LocalModel {
     const objects = new ObjectStore(`${request.url}objects/`, null, undefined, authorizedFetch(request.token));
     const manifest = parseManifest(await objects.get(request.artifacts));
     const converter = new Converter(manifest, manifest.model.classes, (file) => objects.get(file));
-    const labels = await converter.labels(request);
+    const labels = await converter.labels(request).catch(hinting("Give one of the run's classes for each example."));
     const input = inputOf(manifest);
     const shard = await converter.shard(request.examples, call.proceed);
     return { noun: input === 'vectors' ? 'examples' : input, labels, shard };

@@ -48,10 +48,20 @@ export function integerOption(name: string, value: number, lowest: number, highe
   throw new InputError('options', `\`${name}\` must be an integer from ${lowest} to ${highest}`, hint);
 }
 
-/** Return the names of the outputs that the model uses. `named` are those that the page gave. Throws InputError. */
-export function classesOf(manifest: Manifest, named: readonly string[] | null | undefined): readonly string[] {
+/** The classes that a page uses, and the model's output for each of them. */
+export interface Classes {
+  readonly names: readonly string[];
+  readonly outputs: readonly number[];
+}
+
+/**
+ * Return the classes that the page has named, or else the model's own. A class that the model knows keeps its output,
+ * and the others take the first free ones. Throws InputError.
+ */
+export function classesOf(manifest: Manifest, given: readonly string[] | null | undefined): Classes {
   const { model, base } = manifest;
-  if (named === null || named === undefined) return model.classes.slice(0, base?.used_classes ?? undefined);
+  const named = given ?? base?.used_classes ?? null;
+  if (named === null) return { names: model.classes, outputs: [...model.classes.keys()] };
   if (quantityOf(manifest) !== null || continuesTexts(manifest)) {
     throw new InputError('options', '`classes` is only for classifiers', 'Leave it out.');
   }
@@ -61,7 +71,12 @@ export function classesOf(manifest: Manifest, named: readonly string[] | null | 
     const message = `\`classes\` must be two or more different names of 1 to ${MAX_CLASS_NAME} characters`;
     throw new InputError('options', message, "Give an array such as ['cat', 'dog'].");
   }
-  if (named.length <= model.classes.length) return named as readonly string[];
-  const hint = 'Build a model with more outputs.';
-  throw new InputError('options', `there are ${named.length} classes for ${model.classes.length} outputs`, hint);
+  const names = named as readonly string[];
+  if (names.length > model.classes.length) {
+    const hint = 'Build a model with more outputs.';
+    throw new InputError('options', `there are ${names.length} classes for ${model.classes.length} outputs`, hint);
+  }
+  const free = [...model.classes.keys()].filter((at) => !names.includes(model.classes[at]!));
+  const outputs = names.map((name) => (model.classes.includes(name) ? model.classes.indexOf(name) : free.shift()!));
+  return { names, outputs };
 }

@@ -4,6 +4,8 @@ import { messageOf } from '../../training/engine';
 import type { Problem } from './messages';
 
 const FOLDER = 'Give the folder that `fedbus artifacts build` wrote, or a ZIP file of it.';
+export const WEIGHTS_HINT =
+  'Give a file of `save`, or the `parameters.f32` of `fedbus model export`, for the same model.';
 const HINTS: Readonly<Record<string, string>> = {
   diverged: 'Choose a smaller `learningRate`, and scale vectors to values near 0.',
   engine_unavailable: "Try `device: 'auto'` or another browser.",
@@ -15,7 +17,7 @@ const HINTS: Readonly<Record<string, string>> = {
   object_missing: FOLDER,
   object_unreachable: 'Check the connection. Another site must send `Access-Control-Allow-Origin`.',
   training: 'Load the model again, and report this if it happens again.',
-  weights: 'Give a file of `save`, or the `parameters.f32` of `fedbus model export`, for the same model.',
+  weights: WEIGHTS_HINT,
 };
 
 /** The page gets this as a FedbusError. It is a CheckError, so no other engine is tried. */
@@ -29,6 +31,14 @@ export class InputError extends CheckError {
     super(message);
   }
 }
+
+/** Return a handler that throws its error again. An InputError with the code `object_missing` or `labels` gets this hint. */
+export const hinting =
+  (hint: string) =>
+  (error: unknown): never => {
+    const isGeneral = error instanceof InputError && /^(object_missing|labels)$/.test(error.code);
+    throw isGeneral ? new InputError(error.code, error.message, error.hint ?? hint) : error;
+  };
 
 export function problemOf(error: unknown): Problem {
   // The browser throws RangeError if it cannot allocate an array.

@@ -5,26 +5,27 @@ import { nearest } from '../../training/selection';
 import type { Evaluation, Prediction } from '../api';
 
 export class Scores {
-  /** With a `quantity`, the classes are its levels. */
+  /** With a `quantity`, the classes are its levels. `outputs` has the position of each class's logit. */
   constructor(
     private readonly classes: readonly string[],
     readonly quantity: QuantitySpec | null,
+    private readonly outputs: readonly number[] = [...classes.keys()],
   ) {}
 
   /** Return the `top` most probable classes of an example. Outputs without a class do not count. */
   predictions(logits: Float32Array, top: number): Prediction[] {
     const { classes, quantity } = this;
-    const guesses = bestGuesses(logits.subarray(0, classes.length), quantity === null ? top : 1);
+    const guesses = bestGuesses(this.#ofClasses(logits), quantity === null ? top : 1);
     const estimate = quantity && { score: 1, value: this.#estimate(logits, quantity) };
     return guesses.map(({ index, share }) => ({ label: classes[index]!, score: share, ...estimate }));
   }
 
   /** Return the loss of an example, and whether its prediction is right. For a quantity, `label` is the true value. */
   compare(logits: Float32Array, label: number): Evaluation {
-    const { classes, quantity } = this;
+    const { quantity } = this;
     if (quantity !== null)
       return { loss: ((this.#estimate(logits, quantity) - label) / quantity.deviation) ** 2, accuracy: 0 };
-    const logarithms = logSoftmax(logits.subarray(0, classes.length));
+    const logarithms = logSoftmax(this.#ofClasses(logits));
     const best = logarithms.reduce((first, value, at) => (value > logarithms[first]! ? at : first), 0);
     return { loss: -logarithms[label]!, accuracy: Number(best === label) };
   }
@@ -59,6 +60,10 @@ export class Scores {
       }
     }
     return targets;
+  }
+
+  #ofClasses(logits: Float32Array): Float32Array {
+    return Float32Array.from(this.outputs, (at) => logits[at]!);
   }
 
   /** Return the estimate. Each output is its negative squared distance from a level, in standard deviations. */

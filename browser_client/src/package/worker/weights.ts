@@ -1,7 +1,8 @@
 /** Writes and reads a model's trained weights under the names that they have in the user's PyTorch module. */
-import { CheckError } from '../../schemas/checks';
+import { CheckError, integer, named, parseJson } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
-import { readWeights, writeWeights } from '../../training/safetensors';
+import { readMetadata, readWeights, writeWeights } from '../../training/safetensors';
+import type { Classes } from './options';
 import { InputError } from './problems';
 
 /** What a manifest says about the module. `tensors` maps the names in Hugging Face's files to those of the manifest. */
@@ -16,14 +17,20 @@ const ADAPTER = 'base_model.model.';
 export class WeightFiles {
   constructor(
     private readonly manifest: Manifest,
+    private readonly classes: Classes,
     private readonly origin: Origin,
   ) {}
 
-  /** Return a safetensors file. */
+  /** Return a safetensors file. Its metadata has the output of each class that the page has named. */
   write(parameters: Float32Array): Uint8Array<ArrayBuffer> {
+    const { names, outputs } = this.classes;
+    const own = names.flatMap((name, at) =>
+      name === this.manifest.model.classes[outputs[at]!] ? [] : [[name, outputs[at]]],
+    );
     return writeWeights(
       this.manifest.trainable.map((tensor) => ({ ...tensor, name: this.#inModule(tensor.name) })),
       parameters,
+      own.length > 0 ? { outputs: JSON.stringify(Object.fromEntries(own)) } : {},
     );
   }
 
@@ -49,10 +56,25 @@ export class WeightFiles {
       ...saved.filter(([, own]) => own === name).map(([inFile]) => inFile),
     ];
     try {
+      this.#checkClasses(readMetadata(file).outputs);
       return readWeights(file, this.manifest.trainable, otherNames);
     } catch (error) {
-      throw error instanceof CheckError ? new InputError('weights', error.message) : error;
+      throw error instanceof CheckError && !(error instanceof InputError)
+        ? new InputError('weights', error.message)
+        : error;
     }
+  }
+
+  /** Refuse weights that were saved with the classes in another order. They would silently swap the answers. */
+  #checkClasses(json = '{}'): void {
+    const saved = new Map(
+      Object.entries(parseJson(json, named(integer(0), this.manifest.model.classes.length), 'weights')),
+    );
+    const { names, outputs } = this.classes;
+    const moved = names.find((name, at) => (saved.get(name) ?? outputs[at]) !== outputs[at]);
+    if (moved === undefined) return;
+    const hint = 'Load the model with the same `classes` in the same order.';
+    throw new InputError('weights', `the weights have the class ${JSON.stringify(moved)} at another output`, hint);
   }
 
   /** The build puts a text classifier of Hugging Face into another module, as its attribute `model`. */
