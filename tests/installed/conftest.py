@@ -20,7 +20,12 @@ def environment(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("wheel")
     programs = folder / "venv" / "bin"
     venv.create(folder / "venv", with_pip=False)
-    pip(programs, "wheel", "--no-deps", "--no-build-isolation", "-w", folder, ROOT)
+    # setuptools would rewrite fedbus.egg-info in the checkout, from which parallel tests read the version.
+    settings = folder / "setup.cfg"
+    settings.write_text(f"[egg_info]\negg_base = {folder}\n")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("DIST_EXTRA_CONFIG", str(settings))
+        pip(programs, "wheel", "--no-deps", "--no-build-isolation", "-w", folder, ROOT)
     (wheel,) = folder.glob("*.whl")
     install(programs, wheel)
     # Python searches the path in such a file last, and does not run the files there that make this checkout importable.
