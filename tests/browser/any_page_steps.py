@@ -15,6 +15,7 @@ from playwright.async_api import FilePayload, Page, expect
 from fedbus.agents.core.schemas.events import RunFinished, UpdateSubmitted
 from tests.browser.any_page import School, Visitor
 from tests.browser.conftest import WAIT_MS
+from tests.conftest import wait_for
 
 RECORD_ANSWERS = """() => {
   window.answers = [];
@@ -68,8 +69,10 @@ async def assert_counted(school: School, run: str, visitor: Visitor, *, isolated
     assert isolated or hello["engine"].endswith("1 thread")
 
 
-def assert_threads(visitor: Visitor, *, isolated: bool) -> None:
+async def assert_threads(visitor: Visitor, *, isolated: bool) -> None:
     """Check that the engine has started threads if the page is isolated, and only then."""
+    # The names of workers arrive later than their results.
+    await wait_for(lambda: "em-pthread" in visitor.workers if isolated else visitor.workers)
     assert ("em-pthread" in visitor.workers) == isolated, visitor.workers
 
 

@@ -69,7 +69,7 @@ async def test_a_visitor_takes_part_in_a_run(school: School, chromium: Browser, 
         visitor.page.on("dialog", lambda _: before_consent.append(package_files(visitor)))
         await visitor.page.get_by_role("button", name="Take part").click()
         await assert_counted(school, run, visitor, isolated=isolated)
-        assert_threads(visitor, isolated=isolated)
+        await assert_threads(visitor, isolated=isolated)
         sizes = {Path(each.url).name: (await each.sizes())["responseBodySize"] for each in visitor.requests[:2]}
     assert before_consent == [{"client.js"}]
     assert 0 < sizes["client.js"] <= 10_000
@@ -82,7 +82,7 @@ async def test_a_visitor_takes_part_in_a_run(school: School, chromium: Browser, 
 async def test_a_visitor_teaches_a_model(school: School, chromium: Browser, isolated: bool) -> None:
     async with school.site.visit(chromium, "learn.html", isolated=isolated) as visitor:
         await teach_cats_and_dogs(visitor.page)
-        assert_threads(visitor, isolated=isolated)
+        await assert_threads(visitor, isolated=isolated)
     assert {name for name in package_files(visitor) if not name.startswith("ort")} == {"client.js", "client-worker.js"}
 
 
@@ -98,7 +98,7 @@ async def test_the_cnn_is_built_as_its_file_says_and_learns(
     for isolated in (False, True):
         async with school.site.visit(chromium, "learn.html", isolated=isolated) as visitor:
             await teach_cats_and_dogs(visitor.page)
-            assert_threads(visitor, isolated=isolated)
+            await assert_threads(visitor, isolated=isolated)
 
 
 async def use_both(school: School, browser: Browser, run: str, package: str, policy: str = "") -> list[str]:
@@ -228,7 +228,7 @@ async def test_the_service_worker_isolates_a_page_and_keeps_it_for_offline_use(
         async with page.expect_event("load", lambda _: len([r for r in visitor.requests if "offline" in r.url]) > 1):
             await page.goto(f"{site.origin}/offline.html#token=secret", wait_until="commit")
         await until(page, "photo.onchange")
-        assert_threads(visitor, isolated=True)
+        await assert_threads(visitor, isolated=True)
         private = "([url, token]) => fetch(url, { headers: { authorization: token } }).then(({ ok }) => ok)"
         assert await page.evaluate(private, ["perceptron/manifest.json", token])
         expected = {"offline.html", "client.js", "client-worker.js", "manifest.json", "ort.wasm.min.mjs"}
@@ -245,7 +245,7 @@ async def test_the_service_worker_isolates_a_page_and_keeps_it_for_offline_use(
         await until(page, "photo.onchange")
         await page.locator("#photo").set_input_files(photo("cat", 0))
         await expect(page.locator("#answer")).not_to_be_empty()
-        assert_threads(visitor, isolated=True)
+        await assert_threads(visitor, isolated=True)
 
 
 @pytest.mark.large

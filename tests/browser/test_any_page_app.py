@@ -97,7 +97,7 @@ async def test_the_app_learns_and_takes_part(
         await visitor.page.goto(url)
         await assert_counted(school, run, visitor, isolated=isolated)
         await teach_cats_and_dogs(visitor.page)
-        assert_threads(visitor, isolated=isolated)
+        await assert_threads(visitor, isolated=isolated)
     assert not [each.url for each in visitor.requests if each.url.startswith(f"{site.gateway}/ort")]
 
 

@@ -91,6 +91,7 @@ async def context(chromium: Browser) -> AsyncIterator[BrowserContext]:
     await opened.close()
 
 
+@pytest.mark.large
 async def test_the_browser_keeps_only_the_latest_model_and_no_data_of_earlier_versions(
     system: System, context: BrowserContext
 ) -> None:

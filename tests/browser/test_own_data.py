@@ -44,6 +44,7 @@ def patients() -> str:
 
 # The gateway builds a model several times, which takes minutes if other tests use all cores.
 @pytest.mark.timeout(480)
+@pytest.mark.large
 async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) -> None:
     token, record = new_token("admin", note="test")
     await system.bus.tokens.put(record)

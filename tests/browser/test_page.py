@@ -157,9 +157,9 @@ async def test_a_tab_trains_although_each_of_its_files_was_lost_once(system: Sys
 @pytest.mark.parametrize(
     "tries",
     [
-        pytest.param(3, id="a few seconds"),
+        pytest.param(3, id="a few seconds", marks=pytest.mark.large),
         # With random pauses between them, the next attempt succeeds 31 to 62 seconds after the loss.
-        pytest.param(6, id="a minute", marks=[pytest.mark.chaos, pytest.mark.timeout(240)]),
+        pytest.param(6, id="a minute", marks=[pytest.mark.large, pytest.mark.timeout(240)]),
     ],
 )
 async def test_a_tab_that_loses_the_gateway_in_an_upload_goes_on_at_its_offset(

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.commands.conftest import Shell
 from tests.conftest import wait_for
 
 
+@pytest.mark.large
 async def test_all_tabs_join_from_one_profile(shell: Shell) -> None:
     running = await shell.start("up", "--port", "0", "--nats-port", "0", "--clients", "browser:3")
     await running.says("Stop with Ctrl-C")

@@ -84,10 +84,8 @@ async def test_a_run_with_split_rounds_passes_verification_and_replay(
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize(
-    "point",
-    [SHARING[0], *(pytest.param(point, marks=pytest.mark.chaos) for point in (*SHARING[1:], *AGGREGATOR))],
-)
+@pytest.mark.large
+@pytest.mark.parametrize("point", [*SHARING, *AGGREGATOR])
 async def test_the_model_is_the_same_after_an_aggregator_is_killed(
     nats: EmbeddedServer, bus: Bus, tmp_path: Path, point: str
 ) -> None:

@@ -159,7 +159,8 @@ def test_parquet_files_are_read_with_polars(tmp_path: Path, monkeypatch: pytest.
     monkeypatch.setitem(__import__("sys").modules, "polars", None)
     with pytest.raises(SourceMissingError) as caught:
         read_table(path)
-    assert "polars" in caught.value.hint
+    assert "polars" in caught.value.message
+    assert "pip install" in caught.value.hint
 
 
 def test_lists_of_numbers_in_cells_are_images_or_vectors(tmp_path: Path) -> None:
