@@ -140,7 +140,7 @@ async def test_a_visitor_declines_pauses_and_stops_with_the_keyboard(school: Sch
         await page.evaluate("window.phases = []; addEventListener('fedbus-change', (e) => phases.push(e.detail.phase))")
         await button(page, "No, thanks").focus()
         await check_accessibility(page)
-        for label, tabs in (("Show the offer again", 1), ("Take part", 2), ("Pause", 0)):
+        for label, tabs in (("Show the offer again", 1), ("Take part", 3), ("Pause", 0)):
             await page.keyboard.press("Enter")
             await expect(button(page, label)).to_be_visible()
             for _ in range(tabs):
