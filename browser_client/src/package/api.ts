@@ -115,7 +115,7 @@ export interface Offer {
   readonly downloads: string;
   /** Everything that the page sends. */
   readonly sends: readonly string[];
-  /** What masks do not protect. It is empty unless a run masks its updates. */
+  /** What is not protected: what other visitors can read, and in a protected run what its masks do not hide. */
   readonly unprotected: readonly string[];
   /** One paragraph that says what happens. */
   readonly text: string;
