@@ -26,7 +26,7 @@ class KeptTasks:
     """The kept tasks of each run, oldest first.
 
     Attributes:
-        return_at: when ``due`` returns the next tasks; infinite while there are none.
+        return_at: the time of the next return to the broker; infinite while no task is kept.
     """
 
     def __init__(self) -> None:
