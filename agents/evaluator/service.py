@@ -131,7 +131,16 @@ class Evaluator:
         crash_point("evaluator.evaluated")
         details = details_of(scorer.classes, base, updated)
         ref = await put_document(self._bus.objects, details)
-        return evaluation_of(started.run, number, model.sha256, base, updated, ref)
+        return evaluation_of(
+            started.run,
+            number,
+            model.sha256,
+            base,
+            updated,
+            ref,
+            best_by=started.config.best_by,
+            classes=scorer.classes,
+        )
 
     async def _published_base_scores(self, run: str) -> ModelScores | None:
         """Return the base model's scores from the evaluation of round 0, or None if they are missing or unreadable."""

@@ -1,7 +1,7 @@
 """Compute the scores of a model on labelled examples, and convert them to the event ``model.evaluated`` and back.
 
-For a classifier, the scores are accuracy, cross-entropy, accuracy per class and confusion matrix. The event has only
-the scores of all examples. The results by class are in a stored object, the details, to which it refers.
+A classifier's scores are accuracy, cross-entropy, the confusion matrix and the measures of ``class_measures.py``.
+The event has the means over the classes. The results by class are in a stored object, the details, to which it refers.
 
 An evaluation compares a round's model with the run's base model. The base model is evaluated as round 0. The later
 evaluations of the run contain its scores again.
@@ -10,7 +10,7 @@ evaluations of the run contain its scores again.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache
 from typing import Annotated, Any, NamedTuple
 
@@ -18,9 +18,11 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BeforeValidator, Field, PlainSerializer
 
+from fedbus.agents.core.learning.class_measures import ClassMeasures, aucs, measures_of
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, Halves, Score
-from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.bus.schemas.values import Frozen, Ref, optional
 
 MAX_DENSE_CLASSES = 100
 """Largest number of classes whose matrix is written in full. A thousand classes have a million cells, nearly all 0."""
@@ -90,6 +92,25 @@ def halves_of(examples: int) -> tuple[Indices, Indices] | None:
     return np.sort(order[: examples // 2]), np.sort(order[examples // 2 :])
 
 
+def problem_with_held_out(criterion: Criterion, classes: Sequence[str], labels: NDArray[np.int64]) -> str:
+    """Return why held-out examples with these labels cannot measure a criterion, and what to do. Else return "".
+
+    Each half needs an example of the criterion's class. The halves are random, so a class with k examples is missing
+    in one of them with a chance of at most 2 in 2^k: less than 1 % from 8 examples on.
+    """
+    parts = [labels[half] for half in halves_of(len(labels)) or ()] or [labels]
+    if criterion.measure == "auc" and any(part.min() == part.max() for part in parts):
+        return "an AUC needs two classes in each half of the held-out examples: hold out more examples"
+    if criterion.class_name in classes:
+        counts = [int((part == classes.index(criterion.class_name)).sum()) for part in parts]
+        if not all(counts):
+            return (
+                f"each half of the held-out examples needs the class {criterion.class_name!r}, and they have "
+                f"{sum(counts)} of it in all: hold out more examples, or use a criterion without a class"
+            )
+    return ""
+
+
 def scores_of_halves(score: Callable[[Indices], Score], examples: int) -> Halves | None:
     """Return the scores of a model on each half of the examples, or None if there are too few.
 
@@ -134,12 +155,25 @@ class ClassScores(Frozen):
     """A model's results by class.
 
     Attributes:
-        per_class: the accuracy of each class, 0 to 1, or None for a class without examples.
+        per_class: the accuracy of each class, which is its recall, 0 to 1, or None for a class without examples.
         confusion: numbers of examples, ``confusion[true][predicted]``.
+        auc: the AUC of each class. It is empty for a quantity, and in evaluations of earlier versions.
     """
 
     per_class: tuple[Annotated[float, Field(ge=0, le=1)] | None, ...]
     confusion: ConfusionCounts
+    auc: tuple[Annotated[float, Field(ge=0, le=1)] | None, ...] = optional((), "AUC of each class")
+
+    @property
+    def examples(self) -> list[int]:
+        """The number of examples of each class."""
+        return list(map(sum, self.confusion))
+
+    @property
+    def measures(self) -> ClassMeasures:
+        """Precision, recall, F1 and AUC of each class."""
+        correct = [row[at] for at, row in enumerate(self.confusion)]
+        return measures_of(correct, self.examples, list(map(sum, zip(*self.confusion, strict=True))), self.auc)
 
 
 class EvaluationDetails(Frozen):
@@ -172,7 +206,8 @@ class ModelScores:
     """The scores of a model on labelled examples: the results by class, and the mean loss.
 
     ``fit`` is present if the model estimates a quantity. The classes are then ranges of the quantity. ``backdoor`` is
-    that of ``Score``. ``halves`` has the scores on each half of the examples, if there are enough.
+    that of ``Score``. ``halves`` has the scores on each half of the examples, if there are enough, and
+    ``measures_of_halves`` their results by class, which no event stores.
     """
 
     by_class: ClassScores
@@ -180,41 +215,67 @@ class ModelScores:
     fit: Fit | None = None
     backdoor: float | None = None
     halves: Halves | None = None
+    measures_of_halves: tuple[ClassMeasures, ...] = field(default=(), compare=False)
 
     @property
     def examples(self) -> int:
         """The number of examples."""
-        return sum(map(sum, self.by_class.confusion))
+        return sum(self.by_class.examples)
 
     @property
     def score(self) -> Score:
-        """The accuracy and the loss. For a quantity, R² takes the place of the accuracy."""
+        """The accuracy, the loss and the means over the classes. For a quantity, R² replaces the accuracy."""
         if self.fit is not None:
             return self.fit.score(self.loss)
         correct = sum(row[at] for at, row in enumerate(self.by_class.confusion))
-        return Score(accuracy=correct / self.examples, loss=self.loss, backdoor=self.backdoor)
+        means = self.by_class.measures.means()
+        return Score(accuracy=correct / self.examples, loss=self.loss, backdoor=self.backdoor, **means)
+
+    def for_criterion(self, criterion: Criterion, classes: Sequence[str]) -> tuple[Score, Halves | None]:
+        """Return the scores on all examples and on the halves, with the value for the criterion's class if it has one.
+
+        ``classes`` are the names of the model's classes.
+        """
+        if self.fit is not None or not criterion.class_name or criterion.class_name not in classes:
+            return self.score, self.halves
+        index, halves = classes.index(criterion.class_name), self.halves
+
+        def completed(score: Score, measures: ClassMeasures) -> Score:
+            return score.model_copy(update={"of_class": measures.of(criterion.measure, index)})
+
+        if halves and self.measures_of_halves:
+            selection, report = map(completed, (halves.selection, halves.report), self.measures_of_halves)
+            halves = Halves(selection=selection, report=report)
+        return completed(self.score, self.by_class.measures), halves
 
 
 def scores(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
-    """Return confusion matrix and mean cross-entropy of logits [n, classes] for labels [n], n >= 1.
+    """Return the scores of logits [n, classes] for labels [n], n >= 1.
 
     NaN and infinite logits count as lower than all others.
     """
-    classes, finite = logits.shape[1], _finite(logits)
-    predicted, own_losses = finite.argmax(axis=1), _losses(finite, labels)
+    classes = logits.shape[1]
+    predicted, own_losses, probabilities = _softmax(logits, labels)
+    halves = halves_of(len(labels)) or ()
+    auc, *auc_of_parts = aucs(probabilities, labels, halves or [np.arange(len(labels))])
     cells = np.bincount(labels * classes + predicted, minlength=classes * classes)
-    is_correct = predicted == labels
+    whole = scores_of_counts(cells.reshape(classes, classes).tolist(), _mean_loss(own_losses), auc=auc)
+    if not halves:
+        return whole
+    measures, both = [], []
+    for half, auc in zip(halves, auc_of_parts, strict=True):
+        true, guessed = labels[half], predicted[half]
+        correct, *counts = (
+            np.bincount(of, minlength=classes).tolist() for of in (true[true == guessed], true, guessed)
+        )
+        measures.append(measures_of(correct, counts[0], counts[1], auc))
+        both.append(Score(accuracy=sum(correct) / len(half), loss=_mean_loss(own_losses[half]), **measures[-1].means()))
+    return replace(whole, halves=Halves(selection=both[0], report=both[1]), measures_of_halves=tuple(measures))
 
-    def score(half: Indices) -> Score:
-        return Score(accuracy=float(is_correct[half].mean()), loss=_mean_loss(own_losses[half]))
 
-    return replace(
-        scores_of_counts(cells.reshape(classes, classes).tolist(), _mean_loss(own_losses)),
-        halves=scores_of_halves(score, len(labels)),
-    )
-
-
-def scores_of_counts(confusion: Sequence[Sequence[int]], loss: float, fit: Fit | None = None) -> ModelScores:
+def scores_of_counts(
+    confusion: Sequence[Sequence[int]], loss: float, fit: Fit | None = None, *, auc: Sequence[float | None] = ()
+) -> ModelScores:
     """Return the scores for a confusion matrix ``[true][predicted]`` and a mean loss, and for a quantity its fit."""
     counts = [sum(row) for row in confusion]
     return ModelScores(
@@ -224,6 +285,7 @@ def scores_of_counts(confusion: Sequence[Sequence[int]], loss: float, fit: Fit |
                 for at, (row, count) in enumerate(zip(confusion, counts, strict=True))
             ),
             confusion=tuple(tuple(row) for row in confusion),
+            auc=tuple(auc),
         ),
         loss,
         fit,
@@ -232,22 +294,25 @@ def scores_of_counts(confusion: Sequence[Sequence[int]], loss: float, fit: Fit |
 
 def losses(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
     """Return each example's cross-entropy in nats, without label smoothing, of logits [n, classes] for labels [n]."""
-    return _losses(_finite(logits), labels)
+    return _softmax(logits, labels)[1]
 
 
-def _losses(finite: NDArray[np.float64], labels: NDArray[np.int64]) -> NDArray[np.float64]:
-    shifted = finite - finite.max(axis=1, keepdims=True)
-    own = shifted[np.arange(len(labels)), labels]
-    return np.asarray(np.minimum(np.log(np.exp(shifted).sum(axis=1)) - own, MAX_LOSS))
+def _softmax(
+    logits: NDArray[np.float32], labels: NDArray[np.int64]
+) -> tuple[Indices, NDArray[np.float64], NDArray[np.float64]]:
+    """Return each example's predicted class [n], its cross-entropy [n], and its probabilities [n, classes]."""
+    values, rows = logits.astype(np.float64), np.arange(len(labels))
+    values[~np.isfinite(logits)] = _LOWEST
+    predicted = values.argmax(axis=1)
+    values -= values[rows, predicted][:, None]
+    own = values[rows, labels]
+    sums = np.exp(values, out=values).sum(axis=1)
+    values /= sums[:, None]
+    return predicted, np.minimum(np.log(sums) - own, MAX_LOSS), values
 
 
 def _mean_loss(own_losses: NDArray[np.float64]) -> float:
     return max(0.0, float(own_losses.mean()))
-
-
-def _finite(logits: NDArray[np.float32]) -> NDArray[np.float64]:
-    wide = logits.astype(np.float64)
-    return np.where(np.isfinite(wide), wide, _LOWEST)
 
 
 def details_of(classes: tuple[str, ...], base: ModelScores, updated: ModelScores) -> EvaluationDetails:
@@ -261,26 +326,44 @@ def result_classes(classes: tuple[str, ...], scores: ModelScores) -> tuple[str, 
 
 
 def evaluation_of(
-    run: str, number: int, model: str, base: ModelScores, updated: ModelScores, details: Ref
+    run: str,
+    number: int,
+    model: str,
+    base: ModelScores,
+    updated: ModelScores,
+    details: Ref,
+    *,
+    best_by: str = DEFAULT_CRITERION,
+    classes: Sequence[str] = (),
 ) -> ModelEvaluated:
-    """Return the event with the scores of the model of round ``number``. ``model`` is the SHA-256 of this model."""
+    """Return the event with the scores of the model of round ``number``.
+
+    Args:
+        model: the SHA-256 of this model.
+        best_by: the run's criterion.
+        classes: the names of the model's classes, one of which the criterion can name.
+    """
+    criterion = Criterion.parse(best_by)
+    base_score, base_halves = base.for_criterion(criterion, classes)
+    score, halves = updated.for_criterion(criterion, classes)
     return ModelEvaluated(
         run=run,
         round=number,
         model=model,
         images=updated.examples,
-        base=base.score,
-        updated=updated.score,
-        base_halves=base.halves,
-        updated_halves=updated.halves,
+        base=base_score,
+        updated=score,
+        base_halves=base_halves,
+        updated_halves=halves,
         details=details,
+        best_by=best_by,
     )
 
 
 def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[ModelScores, ModelScores]:
     """Return the scores of the base model and of the updated model in an evaluation.
 
-    The accuracy is computed from the confusion matrix. The other scores are those of the event.
+    The accuracy and the means over the classes are computed from the details. The others are those of the event.
 
     Raises:
         ValueError: a confusion matrix is not square or has no examples.
@@ -293,7 +376,10 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
         confusion = classes.confusion
         if any(len(row) != len(confusion) for row in confusion) or not any(map(any, confusion)):
             raise ValueError("a confusion matrix must be square and count at least one image")
+        if len(classes.auc) not in (0, len(confusion)):
+            raise ValueError("the details must have one AUC for each class")
         error = score.mean_absolute_error
         fit = None if error is None else Fit(score.value, error)
-        both.append(replace(scores_of_counts(confusion, score.loss, fit), backdoor=score.backdoor, halves=halves))
+        restored = scores_of_counts(confusion, score.loss, fit, auc=classes.auc)
+        both.append(replace(restored, backdoor=score.backdoor, halves=halves))
     return both[0], both[1]

@@ -14,6 +14,7 @@ from typing import Annotated, Any, ClassVar, Literal
 from pydantic import AwareDatetime, Field
 
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
 from fedbus.agents.core.schemas.results import (
@@ -29,7 +30,7 @@ from fedbus.agents.core.schemas.results import (
     UpdateMetrics,
     UploadTimings,
 )
-from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, RunConfig
+from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, CriterionText, RunConfig
 from fedbus.agents.core.schemas.run_dataset import PartitionName, RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles, TaskSpec
 from fedbus.bus.schemas.payload import (
@@ -456,7 +457,8 @@ class ModelEvaluated(RoundPayload):
         None, "scores of the base model on each half of the held-out examples; null if there are too few"
     )
     updated_halves: Halves | None = optional(None, "the same for the evaluated model")
-    details: Ref = Field(description="JSON object: accuracy by class and confusion matrix of both models")
+    details: Ref = Field(description="JSON object: accuracy and AUC by class, and confusion matrix, of both models")
+    best_by: CriterionText = optional(DEFAULT_CRITERION, "criterion of the best round; a copy from the run's settings")
 
 
 class EvaluationFailed(RoundPayload):

@@ -20,6 +20,7 @@ Count = Annotated[int, Field(ge=0, le=LARGEST_COUNT)]
 Prediction = Annotated[int, Field(ge=-LARGEST_COUNT, le=LARGEST_COUNT)]
 Seconds = Annotated[float, Field(ge=0, le=LONGEST_S)]
 Loss = Annotated[float, Field(ge=-LARGEST_FLOAT, le=LARGEST_FLOAT)]
+_OVER_CLASSES = ": unweighted mean over the classes with examples. Null for a quantity, and from earlier versions"
 
 
 class UpdateMetrics(Frozen):
@@ -90,6 +91,13 @@ class Score(Frozen):
     negative_r2: float | None = optional(
         None, "only if R² is negative: its value. Earlier versions did not record it", lt=0
     )
+    precision: float | None = optional(None, f"precision{_OVER_CLASSES}", ge=0, le=1)
+    recall: float | None = optional(None, f"recall{_OVER_CLASSES}", ge=0, le=1)
+    f1: float | None = optional(None, f"F1{_OVER_CLASSES}", ge=0, le=1)
+    auc: float | None = optional(None, f"area under the ROC curve, one against the rest{_OVER_CLASSES}", ge=0, le=1)
+    of_class: float | None = optional(
+        None, "only if best_by names a class that has examples: the value of that measure for it", ge=0, le=1
+    )
 
     @property
     def value(self) -> float:
@@ -112,6 +120,9 @@ class Simulated(Frozen):
         description="the users' devices, which decide in virtual time which updates are late or lost; empty: none is",
     )
     has_reports: bool = optional(True, "false if a function trains a protected run: it reports no accuracy or loss")
+    has_predictions: bool = optional(
+        True, "false if the users' examples are not predicted before the training: the updates have no predictions"
+    )
 
 
 class ForkedFrom(Frozen):

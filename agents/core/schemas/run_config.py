@@ -8,11 +8,12 @@ order of the fields is part of a run's digest. ``setting.py`` explains the argum
 from __future__ import annotations
 
 import math
-from typing import Any, Literal, NamedTuple, get_args
+from typing import Annotated, Any, Literal, NamedTuple, get_args
 
-from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_validator
+from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
@@ -34,6 +35,7 @@ EXAMPLE_MODEL = "microsoft/resnet-50"
 """Image classifier that messages suggest. It has 26 million parameters and knows the classes of ImageNet."""
 MAX_LABEL_MODEL = 1_000
 """Maximum characters of the name of a model that labels. It can be the path of a folder."""
+CriterionText = Annotated[str, AfterValidator(lambda text: str(Criterion.parse(text)))]
 
 
 def noun_for_examples(kind: str) -> str:
@@ -480,6 +482,19 @@ class RunConfig(Frozen):
     protection: ProtectionSpec | None = setting(
         None, "Settings of a protected run. Without them, the server sees every update.", group="Privacy"
     )
+    best_by: CriterionText = setting(
+        DEFAULT_CRITERION,
+        "Criterion for the best round and for stopping early: accuracy (R² for a quantity), loss, or the mean over "
+        "the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud.",
+        max_length=MAX_CRITERION,
+        metavar="MEASURE[:CLASS]",
+    )
+    stop_after: int | None = setting(
+        None, "Complete the run after this many rounds without a better value of the criterion.", ge=1, le=10_000
+    )
+    stop_at: float | None = setting(
+        None, "Complete the run when the criterion reaches this value, such as 0.8 for an accuracy of 80 %.", ge=0
+    )
 
     _switch_protection = field_validator("protection", mode="before")(switched)
 
@@ -488,6 +503,16 @@ class RunConfig(Frozen):
     def _none_by_name(cls, attack: object) -> object:
         """Accept the text ``none`` for no attack, so that a sweep can list it beside attacks."""
         return None if attack == NO_ATTACK else attack
+
+    @property
+    def criterion(self) -> Criterion:
+        """The criterion that ``best_by`` names."""
+        return Criterion.parse(self.best_by)
+
+    @property
+    def has_stop_rule(self) -> bool:
+        """Whether the run can be completed before its last round."""
+        return self.stop_after is not None or self.stop_at is not None
 
     @property
     def keeps_user_state(self) -> bool:

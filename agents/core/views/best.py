@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves, Score
 
@@ -25,12 +26,13 @@ class ScoredRound(NamedTuple):
     """A round and the score of its model on held-out examples; round 0 is the base model.
 
     Texts for people show ``score``, like for any other round, so that they have one accuracy for each model.
-    ``halves`` has the scores on each half of the examples, if they are known.
+    ``halves`` has the scores on each half of the examples, if they are known. ``criterion`` is that of the run.
     """
 
     round: int
     score: Score
     halves: Halves | None = None
+    criterion: Criterion = Criterion()
 
     @property
     def name(self) -> str:
@@ -60,7 +62,7 @@ def choice_note(best: int, accuracy: Mapping[int, float]) -> str:
 
 
 def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
-    """Return the round with the highest accuracy, or None without any score.
+    """Return the round with the best value of its criterion, or None without any score.
 
     Ties are decided by the lowest loss and then by the lowest number. The base model takes part as round 0: if it is
     the best, training has not helped, and reports must show that.
@@ -75,14 +77,15 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
 def _order(entry: ScoredRound) -> tuple[float, float, int]:
     score = entry.halves.selection if entry.halves else entry.score
-    return -score.accuracy, score.loss, entry.round
+    return -entry.criterion.merit(score), score.loss, entry.round
 
 
 def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
     """Return the base model and the evaluated round."""
+    criterion = Criterion.parse(evaluated.best_by)
     return (
-        ScoredRound(0, evaluated.base, evaluated.base_halves),
-        ScoredRound(evaluated.round, evaluated.updated, evaluated.updated_halves),
+        ScoredRound(0, evaluated.base, evaluated.base_halves, criterion),
+        ScoredRound(evaluated.round, evaluated.updated, evaluated.updated_halves, criterion),
     )
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.engine_kinds import EngineKind
 from fedbus.agents.core.schemas.events import (
     HelperJoined,
@@ -124,6 +125,11 @@ class RunView(RunPhase):
         return self.started.config.rounds if self.started else 0
 
     @property
+    def criterion(self) -> Criterion:
+        """The criterion that selects the best round."""
+        return self.started.config.criterion if self.started else Criterion()
+
+    @property
     def absent_helpers(self) -> tuple[str, ...]:
         """The helpers that have not joined. A protected run plans no round without them."""
         protection = self.started.config.protection if self.started else None
@@ -138,7 +144,7 @@ class RunView(RunPhase):
     @property
     def best(self) -> ScoredRound | None:
         """The round with the best model so far. The base model counts as round 0. See ``best_round``."""
-        base = [ScoredRound(0, self.base, self.base_halves)] if self.base is not None else []
+        base = [ScoredRound(0, self.base, self.base_halves, self.criterion)] if self.base is not None else []
         rounds = (rounds_in(round_.evaluation)[1] for round_ in self.rounds.values() if round_.evaluation)
         return best_round([*base, *rounds])
 

@@ -385,7 +385,16 @@ class _Evaluations:
         base = self._base = self._base or scores
         details = details_of(self._classes, base, scores)
         ref = self._objects.add(details.model_dump_json().encode(), JSON_TYPE)
-        evaluated = evaluation_of(self._started.run, number, model.sha256, base, scores, ref)
+        evaluated = evaluation_of(
+            self._started.run,
+            number,
+            model.sha256,
+            base,
+            scores,
+            ref,
+            best_by=self._started.config.best_by,
+            classes=self._classes,
+        )
         self._contenders = contenders_with(evaluated, self._contenders)
         if not self._keeps_models:
             self._drop_models(before=number)

@@ -31,6 +31,7 @@ from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import SimulatedLabeller
 from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
@@ -40,7 +41,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.results import Halves
+from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Objects, Replay, parameters_of
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
@@ -54,6 +55,8 @@ NORM_TOLERANCE = 1e-12
 LOSS_TOLERANCE = 1e-4
 """Maximum difference of a loss, because the last digits of logits depend on the CPU. For a loss above 1, the difference
 is relative."""
+AUC_TOLERANCE = 1e-3
+"""Maximum difference of an AUC, because nearly equal probabilities can have another order on another CPU."""
 
 HeldOut = Callable[[NDArray[np.float32]], ModelScores]
 """Evaluates a model with the given trainable parameters, float32 [n], on the recorded held-out examples."""
@@ -237,9 +240,20 @@ class EvaluatorReplay:
             return
         compare("the details", details, details_of(self._classes, base, updated))
         compare("the evaluation's model", data.model, self._models.get(data.round))
-        expected = evaluation_of(data.run, data.round, data.model, base, updated, data.details)
-        for name in ("images", "base", "updated", "base_halves", "updated_halves"):
-            compare(f"the evaluation's {name}", getattr(data, name), getattr(expected, name))
+        best_by = self._started.config.best_by
+        new = evaluation_of(
+            data.run, data.round, data.model, base, updated, data.details, best_by=best_by, classes=self._classes
+        )
+        expected = {
+            "images": new.images,
+            "best_by": best_by,
+            "base": _score_to_expect(new.base, data.base),
+            "updated": _score_to_expect(new.updated, data.updated),
+            "base_halves": _halves_to_expect(new.base_halves, data.base_halves),
+            "updated_halves": _halves_to_expect(new.updated_halves, data.updated_halves),
+        }
+        for name, value in expected.items():
+            compare(f"the evaluation's {name}", getattr(data, name), value)
 
     def _evaluate(self, digest: str, recorded: ModelScores) -> ModelScores:
         """Evaluate a model again. Keep the recorded loss if the new one is within ``LOSS_TOLERANCE``.
@@ -260,7 +274,16 @@ class EvaluatorReplay:
         scores = self._held_out(parameters)
         if _is_close(scores.loss, recorded.loss):
             scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)
-        return dataclasses.replace(scores, halves=_halves_to_expect(scores.halves, recorded.halves))
+        # Older evaluators recorded no AUC.
+        if all(map(_is_close_auc, scores.by_class.auc, recorded.by_class.auc)):
+            by_class = scores.by_class.model_copy(update={"auc": recorded.by_class.auc})
+            scores = dataclasses.replace(scores, by_class=by_class)
+        return scores
+
+
+def _score_to_expect(replayed: Score, recorded: Score) -> Score:
+    """Return the replayed score, without the means over the classes if an older evaluator did not record them."""
+    return replayed.model_copy(update=dict.fromkeys(CLASS_MEASURES)) if recorded.recall is None else replayed
 
 
 def _halves_to_expect(replayed: Halves | None, recorded: Halves | None) -> Halves | None:
@@ -271,11 +294,23 @@ def _halves_to_expect(replayed: Halves | None, recorded: Halves | None) -> Halve
     if replayed is None or recorded is None:
         return None
     pairs = ((replayed.selection, recorded.selection), (replayed.report, recorded.report))
-    is_same = all(
-        _is_close(new.loss, old.loss) and (new.accuracy == old.accuracy or old.mean_absolute_error is not None)
-        for new, old in pairs
+    return recorded if all(_agree(_score_to_expect(new, old), old) for new, old in pairs) else replayed
+
+
+def _agree(new: Score, old: Score) -> bool:
+    counted = [(score.accuracy, score.precision, score.recall, score.f1) for score in (new, old)]
+    return (
+        _is_close(new.loss, old.loss)
+        and (counted[0] == counted[1] or old.mean_absolute_error is not None)
+        and _is_close_auc(new.auc, old.auc)
+        and _is_close_auc(new.of_class, old.of_class)
     )
-    return recorded if is_same else replayed
+
+
+def _is_close_auc(replayed: float | None, recorded: float | None) -> bool:
+    if replayed is None or recorded is None:
+        return replayed is recorded
+    return abs(replayed - recorded) <= AUC_TOLERANCE
 
 
 def _is_close(replayed: float, recorded: float) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any, Literal
+from typing import Any, Literal
 
 from pydantic import Field
 
@@ -22,22 +22,33 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.values import Frozen, optional
 
-MeanAbsoluteError = Annotated[
-    float | None,
-    Field(
-        description="only for models of a quantity: mean absolute error in its unit",
-        exclude_if=lambda error: error is None,
-    ),
-]
 
-Backdoor = Annotated[
-    float | None,
-    Field(
-        description="only in runs with a backdoor: fraction of the held-out images with its patch that the model takes "
+class ModelFigures(Frozen):
+    """The scores of a model on held-out examples. They are null until it was evaluated.
+
+    Precision, recall, F1 and AUC are unweighted means over the classes. Models of a quantity have none, and neither
+    have the rounds that an earlier version evaluated.
+    """
+
+    accuracy: float | None = None
+    loss: float | None = None
+    mean_absolute_error: float | None = optional(None, "only for models of a quantity: mean absolute error in its unit")
+    backdoor: float | None = optional(
+        None,
+        "only in runs with a backdoor: fraction of the held-out images with its patch that the model takes "
         "for the target class",
-        exclude_if=lambda rate: rate is None,
-    ),
-]
+    )
+    precision: float | None = optional(None, "mean precision")
+    recall: float | None = optional(None, "mean recall")
+    f1: float | None = optional(None, "mean F1")
+    auc: float | None = optional(None, "mean AUC")
+    of_class: float | None = optional(None, "only if best_by names a class: the value of that measure for it")
+
+
+class _Numbered(Frozen):
+    """A base class that puts the number of the round before the other fields."""
+
+    round: int
 
 
 class ClientCounts(Frozen):
@@ -56,7 +67,7 @@ class ClientCounts(Frozen):
         return self.browser + self.native + self.other
 
 
-class RoundReport(Frozen):
+class RoundReport(ModelFigures, _Numbered):
     """One round. Numbers of examples are sums over the accepted updates. Times are in seconds.
 
     ``mismatched_images`` counts examples whose label differs from the prediction of the model that the round starts
@@ -65,16 +76,11 @@ class RoundReport(Frozen):
     null.
     """
 
-    round: int
     own_accuracy: float | None = Field(
         default=None,
         description="accuracy of the round's model on the users' own labelled examples; the clients of the next round "
         "measure it, so it is null for the last model",
     )
-    accuracy: float | None = None
-    loss: float | None = None
-    mean_absolute_error: MeanAbsoluteError = None
-    backdoor: Backdoor = None
     mismatched_images: int | None = 0
     trained_images: int | None = 0
     updates_accepted: int = 0
@@ -88,24 +94,17 @@ class RoundReport(Frozen):
     privacy: RoundPrivacy | None = optional(None, "only in protected runs, once the round has its model")
 
 
-class FinalModel(Frozen):
+class FinalModel(ModelFigures):
     """The newest model of the run, or the base model if no round has a model."""
 
-    accuracy: float | None = None
-    loss: float | None = None
-    mean_absolute_error: MeanAbsoluteError = None
-    backdoor: Backdoor = None
     model_sha256: str
 
 
-class BestModel(Frozen):
+class BestModel(ModelFigures, _Numbered):
     """The model of the run with the best score on the held-out examples. Round 0 is the base model."""
 
-    round: int
     accuracy: float
     loss: float
-    mean_absolute_error: MeanAbsoluteError = None
-    backdoor: Backdoor = None
     model_sha256: str
     is_independent: bool = Field(
         default=False,
@@ -287,14 +286,10 @@ def _accepted_tasks(view: RoundView) -> list[TaskView]:
 def _round_report(view: RoundView, own_accuracy: float | None) -> RoundReport:
     accepted = len(_accepted_tasks(view))
     closed, published, failed = view.rules.closed, view.rules.published, view.rules.failed
-    score = view.evaluation.updated if view.evaluation else None
     return RoundReport(
         round=view.number,
         own_accuracy=own_accuracy,
-        accuracy=score.value if score else None,
-        loss=score.loss if score else None,
-        mean_absolute_error=score.mean_absolute_error if score else None,
-        backdoor=score.backdoor if score else None,
+        **(_fields(view.evaluation.updated) if view.evaluation else {}),
         mismatched_images=None if view.is_masked else view.mismatched_images,
         trained_images=None if view.is_masked else view.trained_images,
         updates_accepted=accepted,

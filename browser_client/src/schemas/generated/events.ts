@@ -63,6 +63,11 @@ export const Score = record({
   loss: withDefault(real, 10_000),
   mean_absolute_error: optional(real),
   backdoor: optional(real),
+  precision: optional(real),
+  recall: optional(real),
+  f1: optional(real),
+  auc: optional(real),
+  of_class: optional(real),
 });
 export type Score = Checked<typeof Score>;
 
@@ -79,6 +84,7 @@ export const ModelEvaluated = record({
   base_halves: optional(Halves),
   updated_halves: optional(Halves),
   details: Ref,
+  best_by: withDefault(text(), 'accuracy'),
 });
 export type ModelEvaluated = Checked<typeof ModelEvaluated>;
 
@@ -189,7 +195,11 @@ export const RunConfig = record({
 export type RunConfig = Checked<typeof RunConfig>;
 
 /** How a run was simulated, instead of being trained by clients. */
-export const Simulated = record({ devices: withDefault(text(), ''), has_reports: withDefault(flag, true) });
+export const Simulated = record({
+  devices: withDefault(text(), ''),
+  has_reports: withDefault(flag, true),
+  has_predictions: withDefault(flag, true),
+});
 export type Simulated = Checked<typeof Simulated>;
 
 /** The run and round whose model a forked run continues. */

@@ -15,6 +15,7 @@ export const ClassScores = record({
   per_class: list(optional(real)),
   confusion: listOr(list(list(integer(0), 1, 10000), 1, 10000), record({ classes: integer(1, 10000),
     cells: list(list(integer(0), 3, 3), 0, 10_000_000) })),
+  auc: withDefault(list(optional(real)), []),
 });
 export type ClassScores = Checked<typeof ClassScores>;
 

@@ -72,7 +72,7 @@ def test_scores_are_restored_from_confusion_matrix_and_loss(seed: int, images: i
     logits = generator.normal(size=(images, classes)).astype(np.float32)
     labels = generator.integers(0, classes, images)
     found = scores(logits, labels)
-    assert scores_of_counts(found.by_class.confusion, found.loss) == replace(found, halves=None)
+    assert scores_of_counts(found.by_class.confusion, found.loss, auc=found.by_class.auc) == replace(found, halves=None)
     assert found.examples == images
     assert found.score.accuracy == float(np.mean(logits.argmax(axis=1) == labels))
     assert found.loss == losses(logits, labels).mean()

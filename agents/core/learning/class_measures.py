@@ -1,0 +1,85 @@
+"""Compute precision, recall, F1 and AUC of each class, and their unweighted means over the classes.
+
+A class without examples has none of the four, and the means leave it out. So all rounds of a run average over the same
+classes. A class that the model never predicts has a precision of 0.
+
+The AUC of a class is the chance that one of its examples gets a higher probability for it than an example of another
+class does. Equal probabilities count half. It needs examples of at least two classes.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+Values = tuple[float | None, ...]
+"""One value from 0 to 1 for each class, or None where it is undefined."""
+
+
+class ClassMeasures(NamedTuple):
+    """The measures of each class. ``auc`` is empty if it is unknown."""
+
+    precision: Values
+    recall: Values
+    f1: Values
+    auc: Values = ()
+
+    def means(self) -> dict[str, float | None]:
+        """Return the mean of each measure over the classes that have it, by the name of its field in ``Score``."""
+        known = {name: [value for value in values if value is not None] for name, values in self._asdict().items()}
+        return {name: math.fsum(values) / len(values) if values else None for name, values in known.items()}
+
+    def of(self, measure: str, index: int) -> float | None:
+        """Return one measure of the class with this index."""
+        values: Values = getattr(self, measure)
+        return values[index] if values else None
+
+
+def measures_of(correct: Sequence[int], true: Sequence[int], predicted: Sequence[int], auc: Values) -> ClassMeasures:
+    """Return the measures, given for each class its correct predictions, its examples and all its predictions."""
+    rows = [
+        (hits / max(guesses, 1), hits / examples, 2 * hits / (examples + guesses)) if examples else (None, None, None)
+        for hits, examples, guesses in zip(correct, true, predicted, strict=True)
+    ]
+    precision, recall, f1 = zip(*rows, strict=True)
+    return ClassMeasures(precision, recall, f1, auc)
+
+
+def aucs(
+    probabilities: NDArray[np.float64], labels: NDArray[np.int64], parts: Sequence[NDArray[np.int64]]
+) -> list[Values]:
+    """Return the AUC of each class on all examples, and then on each part of them.
+
+    The AUC follows from the ranks of a class's examples (Mann-Whitney U). A rank among all examples is the sum of the
+    ranks in the parts, so each probability is sorted only once.
+
+    Args:
+        probabilities: [n, classes].
+        labels: [n].
+        parts: indices of examples. Each example is in exactly one part.
+    """
+    results: list[list[float | None]] = [[None] * probabilities.shape[1] for _ in range(1 + len(parts))]
+    sizes = [len(labels), *map(len, parts)]
+    labels_by_part = [labels[part] for part in parts]
+    for label in np.flatnonzero(np.bincount(labels)).tolist():
+        columns = [probabilities[:, label][part] for part in parts]
+        own = [np.sort(column[of == label]) for column, of in zip(columns, labels_by_part, strict=True)]
+        for column in columns:
+            column.sort()
+        ranks = [[_doubled_ranks(column, values) for column in columns] for values in own]
+        doubled = [sum(map(sum, ranks)), *(row[at] for at, row in enumerate(ranks))]
+        counts = [sum(map(len, own)), *map(len, own)]
+        for result, total, count, size in zip(results, doubled, counts, sizes, strict=True):
+            if 0 < count < size:
+                # The comparisons of the class's examples with each other contribute count².
+                result[label] = (total - count**2) / (2 * count * (size - count))
+    return [tuple(result) for result in results]
+
+
+def _doubled_ranks(ordered: NDArray[np.float64], values: NDArray[np.float64]) -> int:
+    """Count the pairs of a value and a smaller entry of ``ordered`` twice, and those with an equal entry once."""
+    return int((ordered.searchsorted(values, "left") + ordered.searchsorted(values, "right")).sum())
