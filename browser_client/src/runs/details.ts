@@ -14,14 +14,14 @@ export function parseDetails(body: string | Uint8Array): ClassResults {
 }
 
 /** Fill in a confusion matrix that is a list of its cells: true class, predicted class, and count. */
-function withAllRows({ per_class, confusion }: ClassScores): FullScores {
-  if (!('cells' in confusion)) return { per_class, confusion };
+function withAllRows({ per_class, confusion, auc }: ClassScores): FullScores {
+  if (!('cells' in confusion)) return { per_class, confusion, auc };
   const { classes, cells } = confusion;
   const full = Array.from({ length: classes }, () => new Array<number>(classes).fill(0));
   for (const [truth, predicted, count] of cells as readonly (readonly [number, number, number])[]) {
     if (full[truth]?.[predicted] !== undefined) full[truth][predicted] = count;
   }
-  return { per_class, confusion: full };
+  return { per_class, confusion: full, auc };
 }
 
 /** Accuracy on a class's held-out examples, between 0 and 1, with the base model and with the latest model. */

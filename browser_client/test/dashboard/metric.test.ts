@@ -2,12 +2,14 @@ import { expect, test } from 'vitest';
 import { capital } from '../../src/dashboard/format';
 import { errorText, metricOf, scoreText, sharedName, sharedText } from '../../src/dashboard/metric';
 import { parseDetails } from '../../src/runs/details';
+import { parseJson } from '../../src/schemas/checks';
+import { Score } from '../../src/schemas/generated/events';
 
 test('a run of quantities is judged by R², all others by accuracy', () => {
   const [accuracy, r2] = [metricOf('vectors'), metricOf('regression')];
   expect([accuracy.text(0.742), accuracy.change(-0.031)]).toEqual(['74.2%', '−3.1']);
   expect([r2.text(0.742), r2.change(-0.031), r2.text(null)]).toEqual(['0.742', '−0.031', '–']);
-  const score = { accuracy: 0.5, loss: 1, mean_absolute_error: null, backdoor: null };
+  const score = parseJson('{"accuracy": 0.5, "loss": 1}', Score, 'score');
   expect(scoreText(score)).toBe('50.0%');
   expect(scoreText({ ...score, mean_absolute_error: 3 })).toBe('R² 0.500');
   expect([sharedName([]), sharedName(['regression']), sharedName(['image-classification', 'regression'])]).toEqual([

@@ -2,6 +2,8 @@ import { expect, test } from 'vitest';
 import { modelCurve } from '../../src/runs/curves';
 import { newRoundView, type RoundView } from '../../src/runs/round_view';
 import { newRunView, type RunView } from '../../src/runs/run_view';
+import { parseJson } from '../../src/schemas/checks';
+import { Score } from '../../src/schemas/generated/events';
 
 const at = (seconds: number): string => new Date(Date.UTC(2026, 0, 1) + 1_000 * seconds).toISOString();
 
@@ -10,7 +12,7 @@ function runOf(...models: readonly (readonly [number, number | null])[]): RunVie
   const view = newRunView('run');
   Object.assign(view, { started_at: at(0), base: { accuracy: 0.5, loss: 2 } });
   for (const [index, [second, accuracy]] of models.entries()) {
-    const score = accuracy === null ? null : { accuracy, loss: 1, mean_absolute_error: null, backdoor: null };
+    const score = accuracy === null ? null : parseJson(JSON.stringify({ accuracy, loss: 1 }), Score, 'score');
     const times: Partial<RoundView> = { started_at: at(100 + index), published_at: at(second), score };
     view.rounds.set(index + 1, Object.assign(newRoundView(index + 1), times));
   }
