@@ -110,6 +110,8 @@ def simulate(
     workers: int | None = None,
     devices: str | Fleet | None = None,
     together: bool = False,
+    engine: str | None = None,
+    device: str | None = None,
     train: TrainUser | None = None,
     own_data: bool = False,
     updates: bool = False,
@@ -137,6 +139,9 @@ def simulate(
             ``"phones"``, with settings as in ``"phones,slow=0.2"``, or a file. By default, no update is late or lost.
         together: Train many users in one call. That is faster for small models, but the last digits of the model
             differ from those of a live run.
+        engine: What trains: ``"onnxruntime"``, which is the default, or ``"torch"``, which trains many users in one
+            call and in this process.
+        device: The processor that trains: ``"cuda"``, ``"cuda:1"``, ``"mps"`` or ``"cpu"``. It implies torch.
         train: A function that trains each user instead of the model's engine, for instance with another framework. It
             gets the parameters of the round, float32 [n], and a ``UserTask``, and returns the trained parameters.
         own_data: The function ``train`` has its own data. Users then have no examples, count equally, and leave no
@@ -161,6 +166,8 @@ def simulate(
         workers=workers,
         devices=devices,
         together=together,
+        engine=engine,
+        device=device,
         train=train,
         own_data=own_data,
         keeps_updates=updates,

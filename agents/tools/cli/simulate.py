@@ -44,6 +44,7 @@ from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.tools.simulation.devices import FLEETS
+from fedbus.agents.tools.simulation.engine_choice import torch_device
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
@@ -90,6 +91,16 @@ def simulate_command(
             "differ from those of a live run.",
         ),
     ] = False,
+    engine: Annotated[
+        str | None,
+        typer.Option(
+            "--engine", help="What trains: onnxruntime (default), or torch, which trains many users in one call."
+        ),
+    ] = None,
+    device: Annotated[
+        str | None,
+        typer.Option("--device", help="Processor that trains: cuda, cuda:N, mps or cpu. It implies --engine torch."),
+    ] = None,
     recording: RecordingFile = None,
     out: OutFolder = None,
     include: IncludedObjects = "summary",
@@ -104,6 +115,8 @@ def simulate_command(
     The model is the same as that of a live run with the same settings. Exit with 0 if the run completed.
     """
     outputs = Outputs.checked(out, recording, include)
+    torch_device(engine, device, devices)
+    how = SimulationOptions(workers, devices, together=together, engine=engine, device=device)
     run = valid_token(name or new_run_name("simulation"))
     choice = round_to_start_from(from_run, from_round, config_file)
     with temporary_folder("simulate") as folder:
@@ -111,7 +124,7 @@ def simulate_command(
             file, copies = asyncio.run(_from_run(options, from_run, choice, folder))
         else:
             file, copies = run_of_command(options, config_file), None
-        simulate_and_write(run, file, SimulationOptions(workers, devices, together=together), copies, outputs)
+        simulate_and_write(run, file, how, copies, outputs)
 
 
 @dataclass(frozen=True)

@@ -35,6 +35,7 @@ from fedbus.agents.tools.simulation.copied_sources import CopiedSources
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
 from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
+from fedbus.agents.tools.simulation.engine_choice import torch_device
 from fedbus.agents.tools.simulation.learner import EngineLearner, ManyUsersLearner, RunData
 from fedbus.agents.tools.simulation.run import Restart, SimulatedRun
 from fedbus.agents.tools.simulation.workers import Elastic
@@ -61,7 +62,7 @@ class SimulationRefusedError(FedbusError):
 
 @dataclass(frozen=True)
 class SimulationOptions:
-    """How to simulate a run. None of it changes the model, except for ``devices``, ``together`` and ``train``.
+    """How to simulate a run. None of it changes the model, except for ``devices`` and how users are trained.
 
     With ``together``, the number of workers changes how many users a call trains, and so the rounding.
 
@@ -72,6 +73,9 @@ class SimulationOptions:
         starts_at: virtual time at which a run with devices starts. Default: now.
         keeps_updates: whether to keep the updates, so that the recording can be replayed.
         together: whether to train many users in one call, which is faster and rounds differently.
+        engine: ``onnxruntime`` or ``torch``, which trains users together and in one process. Default: torch only if
+            there is a device.
+        device: the processor on which torch trains, such as ``cuda``. Default: ``cpu``.
         train: a function that trains the users instead of the model's engine.
         own_data: whether ``train`` has its own data. Users then have no examples, and the log has no
             events about single users.
@@ -84,6 +88,8 @@ class SimulationOptions:
     starts_at: datetime | None = None
     keeps_updates: bool = False
     together: bool = False
+    engine: str | None = None
+    device: str | None = None
     train: TrainUser | None = None
     own_data: bool = False
     restarts: Sequence[Restart] = ()
@@ -118,6 +124,9 @@ def simulate(
         FedbusError: artifacts or data are missing or damaged, or a setting is unknown.
     """
     check_workers(options.workers)
+    device = torch_device(options.engine, options.device, options.devices)
+    if device and options.train is not None:
+        raise SimulationRefusedError("a training function replaces the engine", hint="omit engine and device, or train")
     if options.own_data and options.train is None:
         raise SimulationRefusedError("users without examples need a function that trains them", hint="pass train=…")
     if options.train is not None:
@@ -150,9 +159,15 @@ def simulate(
     data = RunData(config.kind, dataset, manifest, objects.contents, folder)
     if options.train is not None:
         learner: EngineLearner = CustomLearner(data, options.train, keeps_states=config.asynchronous is None)
+    elif device:
+        # Imported here, because torch is optional and loads slowly.
+        from fedbus.agents.tools.simulation.torch_learner import TorchLearner
+
+        learner = TorchLearner(data, device)
     else:
         learner = ManyUsersLearner(data) if options.together else EngineLearner(data)
-    with Elastic(learner, options.workers or available_cores()) as crew:
+    # Neither CUDA nor the threads of torch survive a fork.
+    with Elastic(learner, 1 if device else options.workers or available_cores()) as crew:
         simulation = SimulatedRun(
             log,
             objects,

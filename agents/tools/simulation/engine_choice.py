@@ -1,0 +1,56 @@
+"""Check the engine and the device that a person names for a simulation, before anything is loaded."""
+
+from __future__ import annotations
+
+import re
+
+from fedbus.agents.tools.simulation.devices import FLEETS
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import package
+
+ENGINES = ("onnxruntime", "torch")
+_DEVICE = re.compile(r"cpu|mps|cuda(:(0|[1-9][0-9]?))?")
+
+
+class EngineChoiceError(FedbusError):
+    """`--engine`, `--device` or `--devices` has a value that does not exist, or that does not fit the others."""
+
+    code = "engine_choice_invalid"
+
+
+def torch_device(engine: str | None, device: object, devices: object = None) -> str | None:
+    """Return the name of the device on which torch trains, or None if onnxruntime trains.
+
+    Args:
+        device: a name or a ``torch.device``. It implies the engine torch.
+        devices: the users' devices, which are easily confused with it.
+
+    Raises:
+        EngineChoiceError: a name is unknown or meant for the other option, or onnxruntime is given a device.
+        PackageMissingError: torch is not installed.
+        DeviceError: torch cannot use the device.
+    """
+    if _DEVICE.fullmatch(named := str(devices).lower().replace("gpu", "cuda")):
+        raise EngineChoiceError(
+            f"--devices describes the users' phones, and {devices} is a processor", hint=f"use --device {named}"
+        )
+    if engine not in (None, *ENGINES):
+        meant = f"--device {engine}" if _DEVICE.fullmatch(str(engine)) else f"--engine {' or '.join(ENGINES)}"
+        raise EngineChoiceError(f"simulations have no engine {engine!r}", hint=f"use {meant}")
+    if device is None and engine != "torch":
+        return None
+    name = "cpu" if device is None else str(device)
+    if name.partition(",")[0] in FLEETS or set(name) & set("=./"):
+        raise EngineChoiceError(
+            f"--device is the processor that trains, and {name} describes the users' devices",
+            hint=f"use --devices {name}",
+        )
+    if not _DEVICE.fullmatch(name):
+        raise EngineChoiceError(f"there is no device {name!r}", hint="use cuda, cuda:N for GPU number N, mps or cpu")
+    if engine == "onnxruntime":
+        raise EngineChoiceError("only the engine torch takes a device", hint="omit --engine or --device")
+    package("torch", "torch")
+    # Imported here, because torch is optional and loads slowly.
+    from fedbus.artifacts.torch_engine.device import open_device
+
+    return str(open_device(name))

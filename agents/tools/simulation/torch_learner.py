@@ -1,0 +1,97 @@
+"""Train and evaluate for a simulated run with torch, for ``--engine torch``."""
+
+from __future__ import annotations
+
+import hashlib
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+import torch
+
+from fedbus.agents.core.learning.features import RememberedFeatures
+from fedbus.agents.core.learning.interfaces import Copies, Tensor
+from fedbus.agents.runtime.engines import EngineUnavailableError
+from fedbus.agents.runtime.feature_store import shared_features
+from fedbus.agents.tools.simulation.learner import ManyUsersLearner, RunData, Vector
+from fedbus.artifacts.manifest import STEP
+from fedbus.artifacts.torch_engine.device import describe
+from fedbus.artifacts.torch_engine.engine import TorchEngine
+
+
+class TorchLearner(ManyUsersLearner):
+    """Trains many users in one call on a device. It has to stay in one process, because CUDA does not survive a fork.
+
+    Raises:
+        EngineUnavailableError: the artifacts have no training step.
+        OperatorUnknownError: the model has an operator that the engine does not have.
+        DeviceError: the model does not fit into the device's memory.
+    """
+
+    def __init__(self, data: RunData, device: str) -> None:
+        if STEP not in data.manifest.offered:
+            raise EngineUnavailableError(
+                f"the artifacts in {data.folder} have no training step, which the engine torch runs",
+                hint="build them again, or omit --engine and --device",
+            )
+        super().__init__(data)
+        self._label = describe(torch.device(device))[:64]
+        self._torch = TorchEngine(data.manifest, data.paths_of(STEP), torch.device(device))
+
+    @property
+    def engine(self) -> str:
+        """Name of the software and the device that train, as events contain it."""
+        return self._label
+
+    @cached_property
+    def _model(self) -> RememberedFeatures:
+        return _Remembering(_OneUser(self._torch), self._data, self._label)
+
+    @cached_property
+    def _many_users_engine(self) -> Any:
+        return _Remembering(self._torch, self._data, self._label)
+
+
+class _OneUser:
+    """An ``Engine`` for one user at a time, which personal models and evaluations need."""
+
+    def __init__(self, engine: TorchEngine) -> None:
+        self._engine, self.features, self.predict = engine, engine.features, engine.predict
+
+    def begin(self, base: Vector, learning_rate: float | None, /) -> None:
+        self._engine.begin(base, learning_rate, 1)
+
+    def train_step(self, features: Tensor, targets: Tensor, /) -> float:
+        return float(self._engine.train_step([0], [features], [targets])[0])
+
+    def parameters(self) -> Vector:
+        return self._engine.parameters().reshape(-1)
+
+
+class _Remembering(RememberedFeatures):
+    """An engine that remembers the features of whole batches, because single examples would leave a GPU idle."""
+
+    def __init__(self, engine: Any, data: RunData, label: str) -> None:
+        super().__init__(engine, None)
+        files = data.manifest.files_of(STEP)
+        assert data.manifest.step is not None
+        self._shape, self.has_frozen_layers = data.manifest.step.features, "prefix" in files
+        layers = [label, *(files[role].sha256 for role in ("prefix", "weights") if role in files)]
+        self._digest = hashlib.sha256(" ".join(layers).encode()).digest()
+        self._store = shared_features() if self.has_frozen_layers else None
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._engine, name)
+
+    def features(self, inputs: Tensor, /) -> Tensor:
+        if self._store is None:
+            return self._engine.features(inputs)
+        return self.recall(Copies(hashlib.sha256(np.ascontiguousarray(inputs).data).digest(), lambda: inputs))
+
+    def recall(self, copies: Copies, /) -> Tensor:
+        if self._store and (known := self._store.find(self._digest + copies.key)) is not None:
+            return np.frombuffer(known, np.float32).reshape(-1, *self._shape)
+        features = self._engine.features(copies.make())
+        if self._store:
+            self._store.keep(self._digest + copies.key, features.tobytes())
+        return features

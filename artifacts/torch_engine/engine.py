@@ -1,0 +1,179 @@
+"""Train many users in one call of torch. Their parameters and optimizers stay on the device between steps."""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+import numpy as np
+import onnx
+import torch
+from numpy.typing import NDArray
+from torch import Tensor
+
+from fedbus.artifacts import graph_names as names
+from fedbus.artifacts.engines.sessions import Floats, check_batch, check_classes, rate_of_task
+from fedbus.artifacts.engines.step import beside_weights
+from fedbus.artifacts.errors import EngineError
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.torch_engine.device import DeviceError, bytes_per_call, computing
+from fedbus.artifacts.torch_engine.graph import Graph, Weights
+
+T = TypeVar("T")
+log = logging.getLogger(__name__)
+
+MOST_USERS = 512
+"""Most users in one call."""
+_HOST_BYTES = 1 << 30
+"""Most bytes in the parameters of all users of a call. The simulation has several copies of them in main memory."""
+
+
+class TorchEngine:
+    """Predicts with a model, and trains a copy of it for each of several users. It is not thread-safe.
+
+    The methods are those of ``ManyUsersEngine``. They raise EngineError for arrays that do not fit the model, and
+    DeviceError if the device's memory is too small for a single user or example.
+
+    Args:
+        files: the paths of the files of the engine ``step``, by role.
+
+    Raises:
+        OperatorUnknownError: a graph has an operator that this engine does not have.
+    """
+
+    def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], device: torch.device) -> None:
+        assert manifest.step is not None, "the files of this engine come with their description"
+        self._manifest, self._spec, self._device = manifest, manifest.step, device
+        outputs = {
+            "prefix": [names.FEATURES],
+            "predict": [names.OUTPUTS],
+            "step": [names.LOSS, names.NEW_PARAMETERS, *([names.NEW_STATE] if self._spec.state else [])],
+        }
+        with beside_weights(files) as paths, computing(device):
+            weights = Weights(device, str(Path(paths["step"]).parent))
+            self._graphs = {
+                role: Graph(onnx.load(paths[role], load_external_data=False).graph, wanted, weights)
+                for role, wanted in outputs.items()
+                if role in paths
+            }
+        self._bytes = bytes_per_call(device)
+        examples = max(1, self._bytes // manifest.memory.forward_per_image)
+        self._most = {"prefix": examples, "predict": examples, "step": MOST_USERS}
+        """The most examples or users in a call of each graph. They are halved when the memory runs out."""
+        self._shared: dict[str, Tensor] = {}
+        """The inputs of the step that are the same for all users."""
+        self._own: dict[str, Tensor] = {}
+        """The parameters and the optimizer's state of all users, each [users, ...]."""
+        self._steps = np.zeros(0, np.float32)
+
+    def most_users(self, batch: int) -> int:
+        """Return how many users fit into the device's memory, with batches of this size. At least 1."""
+        vector = 4 * self._manifest.trainable_count
+        each = self._manifest.memory.step_per_image * batch + vector * 4 * (1 + self._spec.state)
+        return max(1, min(self._most["step"], self._bytes // each, _HOST_BYTES // vector))
+
+    def begin(self, base: Floats, learning_rate: float | None, users: int) -> None:
+        """Start tasks for a number of users, all with the same parameters float32 [trainable_count]."""
+        check_batch(base[None], (self._manifest.trainable_count,))
+        self._own, self._steps = {}, np.zeros(users, np.float32)
+        with computing(self._device):
+            start = self._sent(base.copy())
+            self._shared = {names.ANCHOR: start, names.RATE: start.new_full((), rate_of_task(learning_rate))}
+            self._own[names.PARAMETERS] = start.repeat(users, 1)
+            if self._spec.state:
+                self._own[names.STATE] = start.new_zeros(users, self._spec.state, len(base))
+
+    def features(self, inputs: Floats) -> Floats:
+        """Return the activations of the frozen backbone for model inputs, or the inputs if there is none."""
+        check_batch(inputs, self._manifest.model.input_shape)
+        return self._forward("prefix", names.INPUTS, inputs, {}) if "prefix" in self._graphs else inputs
+
+    def predict(self, features: Floats) -> Floats:
+        """Return the outputs for results of ``features``, with the parameters that the users began with."""
+        check_batch(features, self._spec.features)
+        return self._forward("predict", names.FEATURES, features, {names.PARAMETERS: self._shared[names.ANCHOR]})
+
+    def train_step(
+        self, users: Sequence[int], features: Sequence[Floats], labels: Sequence[NDArray[np.int64]]
+    ) -> Floats:
+        """Take an optimizer step for k different users, and return the losses before it, float32 [k].
+
+        Users whose batches have the same size share a call. Padding would change the statistics of batch norms.
+        """
+        alike: dict[int, list[int]] = defaultdict(list)
+        for place, (batch, own) in enumerate(zip(features, labels, strict=True)):
+            check_batch(batch, self._spec.features)
+            if own.dtype != np.int64 or own.shape != (expected := (len(batch), *self._spec.outputs[:-1])):
+                raise EngineError(f"labels are {own.dtype} {own.shape}, expected int64 {expected}")
+            alike[len(batch)].append(place)
+        losses = []
+        for places in alike.values():
+            arrays = (np.stack([values[place] for place in places]) for values in (users, features, labels))
+            losses += self._in_parts("step", self._advance, *arrays)
+        ordered = np.zeros(len(users), np.float32)
+        ordered[np.concatenate([*alike.values()])] = _received(torch.cat(losses))
+        return ordered
+
+    def parameters(self) -> Floats:
+        """Return a copy of the parameters of all users, float32 [users, trainable_count]."""
+        return _received(self._own[names.PARAMETERS])
+
+    def set_parameters(self, parameters: Floats) -> None:
+        """Replace the parameters of all users by a copy of these, float32 [users, trainable_count]."""
+        self._own[names.PARAMETERS].copy_(_tensor(parameters))
+
+    def _advance(self, users: NDArray[np.int64], features: Floats, labels: NDArray[np.int64]) -> Tensor:
+        """Take a step, and return the losses on the device. If the memory runs out, no user has changed."""
+        classes, smoothing = self._spec.outputs[-1], self._manifest.label_smoothing
+        check_classes(labels, classes)
+        given = {names.FEATURES: self._sent(features)}
+        # The targets of a language model are thousands of times as large as its labels, so the device makes them.
+        targets = given[names.FEATURES].new_full((*labels.shape, classes), smoothing / classes)
+        given[names.TARGETS] = targets.scatter_(-1, self._sent(labels[..., None]), 1 - smoothing + smoothing / classes)
+        if self._spec.state:
+            given[names.STEP] = self._sent(self._steps[users] + 1)
+        rows = None if np.array_equal(users, np.arange(len(self._steps))) else self._sent(users)
+        given |= {name: values if rows is None else values.index_select(0, rows) for name, values in self._own.items()}
+        results: list[Tensor] = torch.func.vmap(lambda own: self._graphs["step"](own | self._shared))(given)
+        for name, new in zip(self._own, results[1:], strict=True):
+            self._own[name] = new if rows is None else self._own[name].index_copy_(0, rows, new)
+        self._steps[users] += 1
+        return results[0]
+
+    def _forward(self, role: str, name: str, examples: Floats, others: Mapping[str, Tensor]) -> Floats:
+        def run(part: Floats) -> Floats:
+            return _received(self._graphs[role]({name: self._sent(part), **others})[0])
+
+        return np.concatenate(self._in_parts(role, run, examples))
+
+    def _in_parts(self, role: str, run: Callable[..., T], *arrays: NDArray[Any]) -> list[T]:
+        """Call a function with as many rows of the arrays at a time as fit into the memory, and return the results."""
+        results, start = [], 0
+        while count := min(self._most[role], len(arrays[0]) - start):
+            try:
+                with computing(self._device):
+                    results.append(run(*(values[start : start + count] for values in arrays)))
+                start += count
+            except DeviceError:
+                if count == 1:
+                    raise
+                self._most[role] = count // 2
+                unit = "users" if role == "step" else "examples"
+                log.warning("the memory of %s ran out, so a call now has at most %d %s", self._device, count // 2, unit)
+        return results
+
+    def _sent(self, values: NDArray[Any]) -> Tensor:
+        return _tensor(values).to(self._device)
+
+
+def _tensor(values: NDArray[Any]) -> Tensor:
+    # torch warns of arrays that cannot be written, such as remembered features.
+    return torch.from_numpy(np.require(values, requirements="CW"))
+
+
+def _received(values: Tensor) -> Floats:
+    """Wait for the device, and return a copy of its values."""
+    return values.to("cpu", copy=True).numpy()

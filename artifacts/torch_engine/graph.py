@@ -1,0 +1,216 @@
+"""Run an ONNX graph with torch, without waiting for the device.
+
+Shapes and other small constants stay on the CPU. The first call with inputs of some shapes computes all that follows
+from shapes and constants. Later calls only start the remaining operators, whose constants are on the device by then.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import inspect
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+import numpy as np
+import torch
+from onnx import GraphProto, NodeProto, TensorProto, numpy_helper
+from torch import Tensor
+
+from fedbus.artifacts.graphs import attributes_of, needed_nodes
+from fedbus.artifacts.torch_engine.operators import OPERATORS, PLAIN_INPUTS, USUAL_ATTRIBUTES, type_on
+from fedbus.bus.errors import FedbusError
+
+_SMALL_BYTES = 1024
+"""Largest size of a constant that begins on the CPU. It can be a shape."""
+
+
+class OperatorUnknownError(FedbusError):
+    """The model has an ONNX operator that the engine torch cannot compute. Simulate it with the default engine."""
+
+    code = "operator_unknown"
+
+
+class Weights:
+    """The frozen tensors of a model on a device. Graphs that contain the same tensor share it."""
+
+    def __init__(self, device: torch.device, folder: str) -> None:
+        self.device, self._folder = device, folder
+        self._loaded: dict[tuple[Any, ...], Tensor] = {}
+
+    def load(self, stored: TensorProto) -> Tensor:
+        """Return a tensor of a graph. A small one stays on the CPU."""
+        values = np.array(numpy_helper.to_array(stored, self._folder))
+        if values.nbytes <= _SMALL_BYTES:
+            return torch.from_numpy(values)
+        key = (values.dtype, values.shape, hashlib.sha256(values.data).digest())
+        if key not in self._loaded:
+            self._loaded[key] = self.moved(torch.from_numpy(values))
+        return self._loaded[key]
+
+    def moved(self, tensor: Tensor) -> Tensor:
+        """Return a tensor on the device."""
+        return tensor.to(type_on(self.device, tensor.dtype)).to(self.device)
+
+
+class _Node(NamedTuple):
+    """An operator whose function has its attributes. An input that is left out has an empty name."""
+
+    kind: str
+    function: Callable[..., Any]
+    input: tuple[str, ...]
+    output: tuple[str, ...]
+
+
+class _Call(NamedTuple):
+    """An operator with its constant arguments, the names of the others by position, and what it is the last to need."""
+
+    node: _Node
+    constants: list[Any]
+    variables: dict[int, str]
+    finished: list[str]
+
+    def run(self, values: dict[str, Tensor]) -> None:
+        """Add the operator's results to the values."""
+        arguments = self.constants.copy()
+        for position, name in self.variables.items():
+            arguments[position] = values[name]
+        results = self.node.function(*arguments)
+        values.update(zip(self.node.output, results if isinstance(results, tuple) else (results,), strict=False))
+
+
+class Graph:
+    """A function from a graph's inputs by name to some of its values, which ``torch.func.vmap`` can map.
+
+    Raises:
+        OperatorUnknownError: the graph has an operator or an attribute that ``operators.py`` does not have.
+    """
+
+    def __init__(self, graph: GraphProto, outputs: Sequence[str], weights: Weights) -> None:
+        if unknown := sorted(set(_unknown_operators(graph))):
+            raise _refusal(", ".join(unknown))
+        self._outputs, self._weights = outputs, weights
+        known = {tensor.name: weights.load(tensor) for tensor in graph.initializer}
+        nodes = needed_nodes([_read(node, weights) for node in graph.node], outputs)
+        self._nodes = [node for node in nodes if not self._fold(node, known)]
+        self._last_use = {name: node for node in self._nodes for name in node.input if name and name not in outputs}
+        self._known = {name: value for name, value in known.items() if name in self._last_use}
+        self._plans: dict[tuple[torch.Size, ...], list[_Call]] = {}
+
+    def __call__(self, inputs: Mapping[str, Tensor]) -> list[Tensor]:
+        """Return the outputs. The inputs are on the device, and have the same order in each call."""
+        values, shapes = dict(inputs), tuple(value.shape for value in inputs.values())
+        if shapes in self._plans:
+            for call in self._plans[shapes]:
+                call.run(values)
+                for name in call.finished:
+                    del values[name]
+        else:
+            self._plans[shapes] = self._run_first(values)
+        return [values[name] for name in self._outputs]
+
+    def _run_first(self, values: dict[str, Tensor]) -> list[_Call]:
+        """Add the outputs to the values, and return the calls that compute them for other inputs of these shapes."""
+        known, plan = dict(self._known), list[_Call]()
+        for node in self._nodes:
+            if node.kind == "Shape" and node.input[0] in values:
+                known[node.output[0]] = node.function(values[node.input[0]])
+            # An expanded number takes no memory, but its copy on the device would, for each batch size.
+            elif _expands_floats(node, known) or not self._fold(node, known):
+                plan.append(self._bind(node, known, on_device=True))
+                plan[-1].run(values)
+            for name in node.input:
+                if self._last_use.get(name) is node and values.pop(name, None) is not None and plan:
+                    plan[-1].finished.append(name)
+        return plan
+
+    def _fold(self, node: _Node, known: dict[str, Tensor]) -> bool:
+        """Add the results of an operator to the known values if all its inputs are known, and return whether so."""
+        given = [name for name in node.input if name]
+        if any(name not in known for name in given):
+            return False
+        self._bind(node, known, on_device=not all(known[name].is_cpu for name in given)).run(known)
+        return True
+
+    def _bind(self, node: _Node, known: Mapping[str, Tensor], *, on_device: bool) -> _Call:
+        constants: list[Any] = [known.get(name) for name in node.input]
+        variables = {position: name for position, name in enumerate(node.input) if name and name not in known}
+        plain = PLAIN_INPUTS.get(node.kind, ())
+        if variables.keys() & plain:
+            raise _refusal(f"{node.kind} with sizes that depend on the examples")
+        for position, value in enumerate(constants):
+            if value is not None and position in plain:
+                constants[position] = value.tolist()
+            elif value is not None and on_device:
+                constants[position] = self._weights.moved(value)
+        return _Call(node, constants, variables, [])
+
+
+def _expands_floats(node: _Node, known: Mapping[str, Tensor]) -> bool:
+    return node.kind == "Expand" and node.input[0] in known and known[node.input[0]].is_floating_point()
+
+
+def _refusal(operators: str) -> OperatorUnknownError:
+    return OperatorUnknownError(
+        f"the engine torch cannot compute these operators of the model: {operators}",
+        hint="omit --engine and --device to simulate with onnxruntime",
+    )
+
+
+def _settings(node: NodeProto) -> dict[str, Any]:
+    """Return the attributes that the operator's function takes."""
+    named = {name: value.decode() if isinstance(value, bytes) else value for name, value in attributes_of(node).items()}
+    return {name: value for name, value in named.items() if USUAL_ATTRIBUTES.get(name) != value}
+
+
+def _unknown_operators(graph: GraphProto) -> Iterator[str]:
+    for node in graph.node:
+        kind, settings = node.op_type, _settings(node)
+        if kind == "Scan":
+            yield from _unknown_operators(settings["body"])
+        elif node.domain or kind not in (*OPERATORS, "Constant"):
+            yield kind
+        elif kind == "MaxPool" and any(node.output[1:]):
+            yield "MaxPool with indices"
+        elif settings.get("reduction", "none") not in ("none", "add"):
+            yield f"{kind} with the reduction {settings['reduction']}"
+        elif kind != "Constant" and inspect.isfunction(function := getattr(OPERATORS[kind], "func", OPERATORS[kind])):
+            taken = inspect.signature(function).parameters
+            yield from (f"{kind} with {name}" for name in settings if name not in taken)
+
+
+def _read(node: NodeProto, weights: Weights) -> _Node:
+    settings = {
+        name: weights.load(value) if isinstance(value, TensorProto) else value
+        for name, value in _settings(node).items()
+    }
+    inputs = tuple(node.input)
+    if node.op_type == "Constant":
+        ((name, value),) = settings.items()
+        numbers = None if name == "value" else np.array(value, np.float32 if "float" in name else np.int64)
+        return _Node("Constant", lambda: value if numbers is None else torch.from_numpy(numbers), (), (*node.output,))
+    if node.op_type == "Scan":
+        body = settings.pop("body")
+        own = {value.name for value in (*body.input, *body.initializer)} | {n for i in body.node for n in i.output}
+        outer = sorted({name for inner in body.node for name in inner.input if name} - own)
+        step = Graph(body, [value.name for value in body.output], weights)
+        function = partial(_scan, step, [*outer, *(value.name for value in body.input)], len(outer), **settings)
+        return _Node("Scan", function, (*outer, *inputs), tuple(node.output))
+    return _Node(node.op_type, partial(OPERATORS[node.op_type], **settings), inputs, tuple(node.output))
+
+
+def _scan(
+    body: Graph, names: Sequence[str], shared: int, *inputs: Tensor, num_scan_inputs: int,
+    scan_input_directions: Sequence[int], **_: Sequence[int],
+) -> tuple[Tensor, ...]:  # fmt: skip
+    """Run a loop as ``building/step/loops.py`` writes it: along the second axis, with one direction for all values.
+
+    The inputs are the ``shared`` values of the outer graph, the states, and the sequences. ``names`` has their names.
+    """
+    weights, states, sequences = inputs[:shared], inputs[shared:-num_scan_inputs], inputs[-num_scan_inputs:]
+    direction, collected = -1 if scan_input_directions[0] else 1, []
+    for given in list(zip(*(sequence.unbind(1) for sequence in sequences), strict=True))[::direction]:
+        results = body(dict(zip(names, (*weights, *states, *given), strict=True)))
+        states = tuple(results[: len(states)])
+        collected.append(results[len(states) :])
+    return *states, *(torch.stack(parts, 1) for parts in zip(*collected[::direction], strict=True))
