@@ -171,7 +171,7 @@ class TorchEngine:
 
 def _tensor(values: NDArray[Any]) -> Tensor:
     # torch warns of arrays that cannot be written, such as remembered features.
-    return torch.from_numpy(np.require(values, requirements="CW"))
+    return torch.from_numpy(np.require(values, requirements=("C", "W")))
 
 
 def _received(values: Tensor) -> Floats:

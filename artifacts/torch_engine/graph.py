@@ -180,7 +180,7 @@ def _unknown_operators(graph: GraphProto) -> Iterator[str]:
 
 
 def _read(node: NodeProto, weights: Weights) -> _Node:
-    settings = {
+    settings: dict[str, Any] = {
         name: weights.load(value) if isinstance(value, TensorProto) else value
         for name, value in _settings(node).items()
     }

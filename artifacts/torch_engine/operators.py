@@ -86,7 +86,8 @@ def _unsqueeze(x: Tensor, axes: Ints | int) -> Tensor:
 def _gather(x: Tensor, indices: Tensor, *, axis: int = 0) -> Tensor:
     axis %= x.ndim
     # torch would read an index without axes, and so wait for the GPU.
-    taken = x[(*[slice(None)] * axis, indices.reshape(-1))]
+    before: list[Any] = [slice(None)] * axis
+    taken = x[(*before, indices.reshape(-1))]
     return taken.reshape((*x.shape[:axis], *indices.shape, *x.shape[axis + 1 :]))
 
 

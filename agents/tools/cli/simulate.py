@@ -165,7 +165,8 @@ def simulate_and_write(
     with _progress(file.config.rounds) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
         simulated = simulate(run, file.config, file.sources, chosen, copies)
-    asyncio.run(_write(simulated, outputs))
+    # Neither CUDA nor the threads of torch survive a fork.
+    asyncio.run(_write(simulated, outputs, 1 if options.device or options.engine == "torch" else available_cores()))
     if simulated.finished.status != "completed":
         errors.print(f"{run} {simulated.finished.status}: {simulated.finished.reason}", soft_wrap=True)
         if simulated.started.simulated and simulated.started.simulated.devices:
@@ -186,7 +187,7 @@ async def _from_run(
         return new.file, await copy_sources(source.bus, new.file.sources, folder)
 
 
-async def _write(simulated: SimulatedBus, outputs: Outputs) -> None:
+async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> None:
     """Write what was asked for, and print the run's summary.
 
     Printing comes last. It fails if the output is piped to a program that has ended, such as ``head``, and the folder
@@ -199,7 +200,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs) -> None:
     if out is not None and simulated.finished.rounds:
         async with fetched_model(bus, simulated.started, BEST) as model:
             paths += await asyncio.to_thread(write_model, model, out, (ExportFormat.ONNX,))
-    await make_report(bus, run, out, users=await _held_back_results(simulated))
+    await make_report(bus, run, out, users=await _held_back_results(simulated, workers))
     if norms := _norms_to_clip(simulated):
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
     for path in paths:
@@ -212,13 +213,13 @@ def _norms_to_clip(simulated: SimulatedBus) -> list[float]:
     return [data.norm for stored in events if isinstance(data := stored.event.data, UpdateSubmitted) and data.norm]
 
 
-async def _held_back_results(simulated: SimulatedBus) -> UserResults | None:
+async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResults | None:
     """Let the last model predict the examples that were held back from each user, which no round did."""
     if not simulated.started.config.held_back:
         return None
     with suppress(NoUserResultsError, ObjectMissingError):
         events = list(simulated.bus.log)
-        return await measure_users(simulated.bus, events, alone=False, workers=available_cores())
+        return await measure_users(simulated.bus, events, alone=False, workers=workers)
     return None
 
 
