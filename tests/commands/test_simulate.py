@@ -20,6 +20,7 @@ LIVE_AND_SIMULATED = (
     {"strategy": "median", "training": {"encoding": "int8"}},
     {"fraction": 0.5, "training": {"train_on": "all", "epochs": 2}},
     {"attack": "min-max,users=0.25", "clip_to_median": 1.0},
+    {"rounds": 30, "stop_after": 1, "best_by": "f1"},
 )
 
 
@@ -37,6 +38,8 @@ async def test_a_simulation_and_a_live_run_end_with_the_same_model():
             await live.wait()
             simulated = fedbus.simulate(settings)
             assert final_model(simulated) == final_model(live), changes
+            assert simulated.view.finished.reason == live.view.finished.reason
+            assert ("no gain" in live.view.finished.reason) == ("stop_after" in changes)
             columns = ["accuracy", "loss", "updates_accepted"]
             assert simulated.table("rounds")[columns].equals(live.table("rounds")[columns])
 

@@ -22,6 +22,7 @@ from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.rounds.open_runs import over
 from fedbus.agents.core.rounds.privacy_budget import PrivacyBudget
 from fedbus.agents.core.rounds.settings import check_settings
+from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.rounds.user_selection import (
     BusyUsers,
@@ -207,6 +208,7 @@ class RunState:
     _is_labelled: bool = field(default=False, repr=False)
 
     def __post_init__(self) -> None:
+        self._stop = StopRule(self.started.config)
         self.states.are_controls = self.started.config.strategy == SCAFFOLD
         if (spec := self.started.config.asynchronous) is not None:
             self._busy = BusyUsers(spec.max_staleness)
@@ -248,6 +250,8 @@ class RunState:
             self.finished = self.finished or data
         elif isinstance(data, _PROGRESS_EVENTS):
             self.rounds.setdefault(data.round, RoundProgress(stored.time)).fold(data)
+            if isinstance(data, ModelEvaluated | EvaluationFailed):
+                self._stop.fold(data)
 
     def rejection_reason(self, number: int) -> str | None:
         """Return why round ``number`` cannot be requested now, or None.
@@ -286,16 +290,19 @@ class RunState:
         progress = self.rounds.get(number)
         last, rounds = number - 1, self.started.config.rounds
         is_unplanned = progress is None or not (progress.planned or progress.failed)
+        # A run whose base model meets the target ends only once its operator has requested the first round.
+        if is_unplanned and (last or progress is not None):
+            if self._stop.waits_for(last):
+                return None
+            if reason := self._stop.reason:
+                return self._finished_event("completed", reason, last)
         if self.budget is not None and 1 <= last < rounds and is_unplanned and self._is_spent(self.budget, number):
             return self._finish(last, self.budget.spent)
+        if last >= rounds:
+            return self._finish(last, self._stop.missed_target)
         if progress is None or progress.started is None:
-            if last >= rounds:
-                return self._finish(last)
             # Only an operator can request the first round.
             return RoundStarted(run=self.run, round=number) if last >= 1 else None
-        if number > rounds:
-            # Another program has requested a round that the run does not have.
-            return self._finish(last)
         return self._continue_round(number, progress)
 
     def _is_spent(self, budget: PrivacyBudget, number: int) -> bool:

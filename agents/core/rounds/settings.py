@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
 from fedbus.agents.core.learning.encodings import parse_encoding
 from fedbus.agents.core.learning.local_method import personal_parameters
+from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of
 from fedbus.agents.core.learning.task_types import check_task_type
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
 from fedbus.agents.core.rounds.protected_settings import check_protection
@@ -19,7 +25,7 @@ from fedbus.agents.core.schemas.run_config import (
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from fedbus.bus.errors import FedbusError
 
 _SHOWN_NAMES = 6
@@ -61,10 +67,56 @@ def check_settings(config: RunConfig) -> None:
             hint="use the labels of the dataset (--labeller truth)",
         )
     _check_client_methods(config)
+    _check_target(config)
     if config.asynchronous is not None:
         _check_asynchronous(config, config.asynchronous)
     if config.attack is not None:
         check_attack(config, config.attack)
+
+
+def _check_target(config: RunConfig) -> None:
+    target, criterion = config.stop_at, config.criterion
+    if target is not None and target > 1 and criterion.is_more_better:
+        fraction = f"for {target:g} %, write --stop-at {target / 100:g}"
+        raise SettingsConflictError(
+            f"no model reaches --stop-at {target:g}, because {criterion.name} is at most 1",
+            hint=fraction if target <= 100 else "write a fraction, such as --stop-at 0.8",
+        )
+
+
+def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[np.int64]) -> None:
+    """Check that the held-out examples can measure the run's criterion, and decide when it stops.
+
+    Args:
+        classes: the names of the model's classes.
+        labels: the class index of each held-out example.
+
+    Raises:
+        SettingsConflictError: the model has no such measure or class, or there are too few examples for it.
+    """
+    criterion, halves = config.criterion, halves_of(len(labels))
+    if problem := criterion.problem_with(classes, is_quantity=config.kind == REGRESSION):
+        raise SettingsConflictError(f"--best-by {criterion}: {problem}")
+    more = "hold out more examples: fedbus data prepare SOURCE --held-out FRACTION"
+    if halves is None and config.has_stop_rule:
+        raise SettingsConflictError(
+            f"stopping early needs {MIN_EXAMPLES} held-out examples, and there are {len(labels)}: one half of them "
+            "decides, and the other measures the result",
+            hint=f"{more}; or omit --stop-after and --stop-at",
+        )
+    parts = {"": labels}
+    if halves is not None:
+        parts |= {"the selection half of ": labels[halves[0]], "the report half of ": labels[halves[1]]}
+    for part, found in parts.items():
+        if criterion.class_name and classes.index(criterion.class_name) not in found:
+            problem = f"no example of {criterion.class_name!r}"
+        elif criterion.measure == "auc" and found.min() == found.max():
+            problem = "only one class"
+        if problem:
+            raise SettingsConflictError(
+                f"--best-by {criterion}: there is {problem} in {part}the held-out examples",
+                hint=f"{more}; or use another criterion",
+            )
 
 
 def _check_client_methods(config: RunConfig) -> None:

@@ -18,8 +18,9 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, patched_examples, select_hostile, with_patch
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
-from fedbus.agents.core.rounds.settings import check_methods, check_settings, depends_on_model
+from fedbus.agents.core.rounds.settings import check_criterion, check_methods, check_settings, depends_on_model
 from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import ForkedFrom, Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -316,7 +317,15 @@ async def put_artifacts(bus: EventBus, manifest: ArtifactManifest, folder: Path)
 async def publish_start(
     bus: EventBus, run: str, config: RunConfig, sources: StoredSources, simulated: Simulated | None
 ) -> RunStarted:
-    """Publish the start of a run whose data and model are stored."""
+    """Publish the start of a run whose data and model are stored.
+
+    Raises:
+        SettingsConflictError: the held-out examples cannot measure the run's criterion.
+    """
+    if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
+        dataset = RunDataset.model_validate_json(await bus.objects.get(sources.dataset))
+        if (labels := decode_examples(await bus.objects.get(dataset.held_out))[1]) is not None:
+            check_criterion(config, dataset.classes, labels)
     started = RunStarted(
         run=run,
         config=config,

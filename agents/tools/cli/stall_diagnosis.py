@@ -17,6 +17,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import Heartbeat, Progress, RunFinished, RunStarted
 from fedbus.agents.core.schemas.protection import OWN_HELPER
@@ -89,7 +90,7 @@ def awaited(view: RunView) -> tuple[str, ...]:
         return labeller
     match view.rounds[max(view.rounds)].phase:
         case "asked":
-            return (*labeller, "dispatcher")
+            return (*labeller, "dispatcher", *(["evaluator"] if _waits_for_scores(view, max(view.rounds) - 1) else []))
         case "open":
             return ("gateway", "aggregator")
         case "closed":
@@ -98,6 +99,12 @@ def awaited(view: RunView) -> tuple[str, ...]:
             return ("dispatcher", "evaluator")
         case _:
             return ("dispatcher",)
+
+
+def _waits_for_scores(view: RunView, number: int) -> bool:
+    """Return whether the run's stop rule needs the scores of this round, which has none."""
+    assert view.started is not None
+    return StopRule(view.started.config).waits_for(number) and number not in view.held_out_accuracy
 
 
 def _waits_for_its_first_round(view: RunView) -> bool:

@@ -164,7 +164,9 @@ class DispatcherReplay:
                 return data.status != "cancelled"
             case RoundStarted():
                 # An operator can start a round with special settings. The dispatcher starts rounds without settings.
-                return data.round > 1 and data == RoundStarted(run=data.run, round=data.round)
+                # A stop rule delays its requests, so an operator can be faster. The round's plan is still checked.
+                is_plain = data.round > 1 and data == RoundStarted(run=data.run, round=data.round)
+                return is_plain and not self.state.started.config.has_stop_rule
             case RoundFailed():
                 return data.round not in self.state.rounds or self.state.rounds[data.round].planned is None
             case _:
