@@ -20,6 +20,8 @@ MIN_USERS = 5
 """Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
 BY_CHANCE = 2
 """Largest number of examples of a class that a split may hold out completely, so that no user has any."""
+RARE = 0.2
+"""A class is rare if it has less than this fraction of the examples of the most frequent class."""
 _DRAWS = 20
 """Most random choices of users that are tried. The first one that has all classes and the right size is taken."""
 _NEAR = 0.2
@@ -65,6 +67,7 @@ class Splitter:
             return [at for at in order if owners[at] not in held], [at for at in order if owners[at] in held]
         drawn = min(max(round(len(order) * self.share), 1), len(order) - 1)
         training, held_out = order[drawn:], order[:drawn]
+        _keep_rare_in_proportion(held_out, training, labels)
         _complete(training, held_out, labels)
         _complete(held_out, training, labels)
         return training, held_out
@@ -164,6 +167,25 @@ def folds_of(counts: Mapping[Owner, Counts], folds: int, seed: int) -> list[set[
         sizes[fold] += own.sum()
         groups[fold].add(owner)
     return groups
+
+
+def _keep_rare_in_proportion(held_out: list[int], training: list[int], labels: Sequence[str | None]) -> None:
+    """Swap examples until each rare class has its share of the held-out part, to within one example.
+
+    By chance alone, a fifth of 50 examples would be anything from 5 to 15.
+    """
+    totals, share = Counter(labels), len(held_out) / len(labels)
+    limit = RARE * max(totals.values())
+    rare = [label for label, count in totals.items() if label is not None and BY_CHANCE < count < limit]
+    found = Counter(labels[at] for at in held_out)
+    surplus = {label: int(found[label] - share * totals[label]) for label in rare}
+    for part, other, sign in ((held_out, training, 1), (training, held_out, -1)):
+        frequent = (place for place, at in enumerate(other) if totals[labels[at]] >= limit)
+        for place, at in enumerate(part):
+            label = labels[at]
+            if label in surplus and sign * surplus[label] > 0 and (freed := next(frequent, None)) is not None:
+                part[place], other[freed] = other[freed], at
+                surplus[label] -= sign
 
 
 def _complete(part: list[int], other: list[int], labels: Sequence[str | None]) -> None:

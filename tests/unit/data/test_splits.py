@@ -138,6 +138,18 @@ def named_photos(folder):
     return named, {"label": "ill", "user": "who"}
 
 
+def arrays(folder):
+    who, ill = zip(*PATIENTS * 6, strict=True)
+    np.savez(folder / "t.npz", x=np.random.default_rng(0).normal(size=(60, 3)), y=ill, who=who)
+    return folder / "t.npz", {"user": "who"}
+
+
+def pixels(folder):
+    who, ill = zip(*PATIENTS * 6, strict=True)
+    np.savez(folder / "t.npz", x=np.random.default_rng(0).integers(0, 256, (60, 28, 28), np.uint8), y=ill, who=who)
+    return folder / "t.npz", {"user": "who"}
+
+
 def texts(folder):
     source = table(folder / "t.csv", "who,note,ill", lambda user, label, value: f"{user},feels like {value},{label}")
     return source, {"label": "ill", "user": "who", "text": "note"}
@@ -148,7 +160,7 @@ def speakers(folder):
     return source, {"user_pattern": "(patient.):", "tokens": 8}
 
 
-@pytest.mark.parametrize("write", [rows, quantities, tables, photos, named_photos, texts, speakers])
+@pytest.mark.parametrize("write", [rows, quantities, tables, photos, named_photos, arrays, pixels, texts, speakers])
 def test_every_source_with_users_holds_out_whole_ones(write, tmp_path):
     source, options = write(tmp_path)
     data = fedbus.prepare(source, tmp_path / "out", **options)
@@ -193,3 +205,9 @@ def test_a_split_stays_random_if_it_lacks_no_class_or_only_rare_ones(counts):
     labels = [str(label) for label, count in enumerate(counts) for _ in range(count)]
     order = np.random.default_rng(0).permutation(100).tolist()
     assert Splitter(0.1).indices([None] * 100, labels) == (order[10:], order[:10])
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_rare_classes_are_held_out_in_proportion(seed):
+    _, held_out, _ = split([(None, "fine", 2375), (None, "fraud", 50), (None, "theft", 75)], seed=seed)
+    assert Counter(label for _, label in held_out) == {"fine": 475, "fraud": 10, "theft": 15}
