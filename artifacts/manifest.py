@@ -33,6 +33,8 @@ MAX_NAME = 200
 """Longest name of artifacts, in characters."""
 FOLDED = "settled_"
 """Prefix of the names of constants that the build computes, such as masks. They depend on no input or parameter."""
+LAYERS = "layers"
+"""Key in `base` of a suggested model's layers as torch prints them, because its user has no source code of it."""
 SUGGESTED = "suggested"
 """Key of `ArtifactManifest.base` with the reason for a model that fedbus suggested."""
 POOLING = "pooling"

@@ -60,19 +60,24 @@ def usage(
     if isinstance(manifest.model, TextClassifierSpec):
         return _text_usage(manifest, pretrained=pretrained, onnx=onnx)
     if not isinstance(manifest.model, ImageSpec):
-        program = _with_examples(manifest.model, onnx, table) if onnx else ""
+        program = _with_examples(manifest.model, onnx, table)
         columns = _columns(manifest.model, scaling, onnx) if scaling else ""
         return f"{program}\n\n{columns}".strip()
     programs = [_image_with_transformers(manifest)] if pretrained else []
     if onnx:
         programs.append(_image_with_onnxruntime(manifest, onnx))
-    return "\n\n".join([_preprocessing(manifest), *programs]) if programs else ""
+    return "\n\n".join([_preprocessing(manifest), *programs])
 
 
 def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> str:
-    """Return the program for a model of vectors or text: for rows of its table, or else for arrays."""
+    """Return the program for a model of vectors or text: for rows of its table, or else for arrays.
+
+    Without an ONNX file, there is only the program that reads rows.
+    """
     if table is not None and _has_plain_cells(table):
-        return _table_usage(table, _output(model, file))
+        return _table_usage(table, _output(model, file) if file else "")
+    if not file:
+        return ""
     content = "token ids" if isinstance(model, TextSpec) else "values"
     shape = ", ".join(map(str, model.input_shape))
     return f"""## Use it
@@ -278,20 +283,22 @@ def _table_usage(schema: TableSchema, output: str) -> str:
     Args:
         schema: the schema of the training data. The program applies it as `fedbus data prepare` does.
         output: the end of the program. It computes and prints the predictions for `examples`, float32 [n, values].
+            It is empty without an ONNX file.
     """
-    packages = "numpy, onnxruntime and pandas" if _has(schema, DateColumn) else "numpy and onnxruntime"
+    packages = ["numpy", *(["onnxruntime"] if output else []), *(["pandas"] if _has(schema, DateColumn) else [])]
+    result = "prints the predictions" if output else "makes the array `examples`, which is not standardised yet"
     return f"""## Use it
 
 Save new rows as `{ROWS}`, with the columns of the original table in any order:
 
 {_fenced("csv", _example(schema))}
 
-This program reads them as `{SCHEMA_NAME}` describes, and prints the predictions. It needs {packages}:
+This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {" and ".join(packages)}:
 
-{_fenced("python", f"{_reading(schema)}{output}")}"""
+{_fenced("python", f"{_reading(schema, packages)}{output}")}"""
 
 
-def _reading(schema: TableSchema) -> str:
+def _reading(schema: TableSchema, packages: list[str]) -> str:
     """Return a program that reads the rows into `examples`. It handles only the types of columns that the table has."""
     encode = ""
     if _has(schema, CategoryColumn):
@@ -321,7 +328,7 @@ def _reading(schema: TableSchema) -> str:
         encode += f"""
     return [float(cell.{plain}.strip("%€$£ "))]"""
     return f"""import csv, json
-import numpy, onnxruntime{", pandas" if _has(schema, DateColumn) else ""}
+import {", ".join(packages)}
 
 GAPS = {_GAPS}
 

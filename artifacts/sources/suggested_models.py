@@ -10,7 +10,7 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import SUGGESTED
+from fedbus.artifacts.manifest import LAYERS, SUGGESTED
 from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
@@ -44,7 +44,8 @@ class SuggestedModel(Model):
     @property
     def about(self) -> dict[str, Any]:
         """Origin of the model, for the manifest."""
-        return {**super().about, SUGGESTED: self.reason, "train_on": self.train_on}
+        layers = {LAYERS: list(map(str, self.module))} if isinstance(self.module, nn.Sequential) else {}
+        return {**super().about, **layers, SUGGESTED: self.reason, "train_on": self.train_on}
 
 
 class Perceptron(nn.Sequential):

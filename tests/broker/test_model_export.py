@@ -221,4 +221,9 @@ async def test_the_command_reports_a_format_that_is_not_possible(
         CliRunner().invoke, app, ["model", "export", unique_run, "-o", str(tmp_path / "partial")]
     )
     assert "not exported as safetensors: LoRA cannot be merged into a layer" in partial.output
-    assert {path.name for path in (tmp_path / "partial").iterdir()} == {"inference.onnx", "parameters.f32", "README.md"}
+    assert {path.name for path in (tmp_path / "partial").iterdir()} == {
+        "inference.onnx",
+        "parameters.f32",
+        "model_info.json",
+        "README.md",
+    }

@@ -1,4 +1,4 @@
-"""Export a run's model from the bus to files in common formats, with a README.md."""
+"""Export a run's model from the bus to files in common formats, with its classes and its preprocessing."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from fedbus.agents.core.views.metric import error_text, metric_of
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.exported.inference import inference_model
+from fedbus.artifacts.exported.model_info import BEGINNING, MODEL_INFO, describe_info, model_info
 from fedbus.artifacts.exported.pretrained import (
     CARD,
     find_config,
@@ -202,13 +203,14 @@ def check_folder(out: Path) -> None:
 
 
 def check_model_outputs(out: Path) -> None:
-    """Check that the ONNX file, its schema and its README.md can be written into ``out``, which may have other files.
+    """Check that the ONNX file and those that describe it can be written into ``out``, which may have other files.
 
     Raises:
         OutputTakenError: a file of one of these names exists, and fedbus did not write it.
     """
     check_output(out / INFERENCE, r".{0,16}fedbus")
     check_output(out / SCHEMA_NAME, r'\{.*"columns":')
+    check_output(out / MODEL_INFO, BEGINNING)
     check_output(out / CARD, f".*{ABOUT}")
 
 
@@ -267,7 +269,9 @@ def score_in_words(model: RunModel) -> str:
 def write_model(
     model: RunModel, out: Path, forms: Collection[ExportFormat] = DEFAULT_FORMS, *, bases: tuple[Path, ...] = ()
 ) -> list[Path]:
-    """Write the model and a README.md into ``out``, and return the paths.
+    """Write the model into ``out``, and return the paths.
+
+    Every format gets a README.md, a file with the classes and the preprocessing, and the schema or tokenizer if any.
 
     Args:
         model: the model to export.
@@ -291,6 +295,7 @@ def write_model(
     loadable = ExportFormat.SAFETENSORS in forms and not is_torch_module
     programs = usage(model.manifest, pretrained=loadable, onnx=onnx, scaling=model.scaling, table=model.table)
     about = f"{about}\n\n{programs}".rstrip()
+    about = f"{about}\n\n{describe_info(model.manifest, model.scaling)}"
     config = find_config(model.manifest, model.weights, bases) if loadable else {}
     paths = []
     # Write this format first, because it is not possible for every model. An error then leaves no other files behind.
@@ -312,13 +317,14 @@ def write_model(
         )
         write_atomically(out / INFERENCE, content)
         paths.append(out / INFERENCE)
-        if model.table is not None:
-            write_atomically(out / SCHEMA_NAME, schema_file(model.table, model.scaling).to_json())
-            paths.append(out / SCHEMA_NAME)
     paths += write_tokenizer(out, model.files)
     if ExportFormat.ADAPTER in forms:
         paths += write_adapter(out, model.manifest, model.weights)
     if ExportFormat.RAW in forms:
         write_atomically(out / PARAMETERS, model.trained.astype("<f4").tobytes())
         paths.append(out / PARAMETERS)
-    return [*paths, write_card(out, model.manifest, about)]
+    if model.table is not None:
+        write_atomically(out / SCHEMA_NAME, schema_file(model.table, model.scaling).to_json())
+        paths.append(out / SCHEMA_NAME)
+    write_atomically(out / MODEL_INFO, model_info(model.manifest, model.scaling))
+    return [*paths, out / MODEL_INFO, write_card(out, model.manifest, about)]

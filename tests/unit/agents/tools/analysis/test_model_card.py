@@ -94,8 +94,8 @@ def test_the_preprocessing_program_gives_the_same_pixels_as_data_prepare(
     assert np.abs(found - expected).max() <= (3 if processor is CROPPING else 0)
 
 
-def test_the_readme_of_an_adapter_has_no_program(bundled: ArtifactManifest) -> None:
-    assert usage(bundled, pretrained=False) == ""
+def test_the_readme_of_an_adapter_has_only_the_preprocessing(bundled: ArtifactManifest) -> None:
+    assert programs(usage(bundled, pretrained=False)) == programs(usage(bundled, pretrained=True))[:1]
 
 
 def test_an_impossible_format_is_not_exported_and_leaves_no_files(bundled: ArtifactManifest, tmp_path: Path) -> None:

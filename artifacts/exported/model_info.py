@@ -1,0 +1,44 @@
+"""Describe the classes and the preprocessing of an exported model in a JSON file, which is the same for all formats."""
+
+from __future__ import annotations
+
+import json
+
+from fedbus.artifacts.manifest import LAYERS, ArtifactManifest
+from fedbus.artifacts.model_input import RESIZING, describe_resizing, input_of
+from fedbus.artifacts.model_specs import ImageSpec, quantity_in
+from fedbus.data.tables.schema import Scaling
+
+MODEL_INFO = "model_info.json"
+BEGINNING = r'\{\s*"task_type":'
+"""Regular expression that matches the beginning of the file."""
+
+
+def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:
+    """Return the content of the file. ``scaling`` is the standardisation of the training data, if any."""
+    info = {"task_type": manifest.kind, **manifest.model.model_dump(mode="json")}
+    if isinstance(manifest.model, ImageSpec):
+        info[RESIZING] = describe_resizing(input_of(manifest).resizing)
+    if scaling is not None:
+        info["scaling"] = scaling.model_dump(mode="json")
+    if LAYERS in manifest.base:
+        info[LAYERS] = manifest.base[LAYERS]
+    info["trained"] = [tensor.model_dump(mode="json") for tensor in manifest.trainable]
+    return f"{json.dumps(info, indent=1, ensure_ascii=False)}\n".encode()
+
+
+def describe_info(manifest: ArtifactManifest, scaling: Scaling | None) -> str:
+    """Return a section of the README.md that says how to read the file."""
+    lines = ["`classes` has the names in the order of the logits. Do not sort them."]
+    if quantity_in(manifest.model):
+        lines = ["The weights give (quantity - mean) / deviation, with the numbers in `quantity`."]
+    if isinstance(manifest.model, ImageSpec):
+        lines.append("The model takes (pixel / 255 - `mean`) / `std`, with the channels first.")
+    if scaling is not None:
+        lines.append("The weights take (value - mean) / deviation, with the numbers in `scaling`.")
+    if LAYERS in manifest.base:
+        lines.append(f"`{LAYERS}` lists the modules of the `torch.nn.Sequential` to which the weights belong.")
+    lines.append(
+        "`trained` has the name, the shape and the offset of each trained tensor among the raw float32 values."
+    )
+    return "\n".join([f"## {MODEL_INFO}", "", *(f"- {line}" for line in lines)])
