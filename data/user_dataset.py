@@ -56,8 +56,10 @@ def encode_examples(examples: NDArray[Any], labels: NDArray[np.int64] | None = N
     return bytes(save(tensors))
 
 
-def decode_examples(content: bytes, name: str = "images") -> tuple[NDArray[Any], NDArray[np.int64] | None]:
+def decode_examples(content: bytes, name: str | None = "images") -> tuple[NDArray[Any], NDArray[np.int64] | None]:
     """Return the examples of the form `name` (`images`, `vectors` or `tokens`) and the labels int64 [n], if any.
+
+    With the name None, every form is accepted.
 
     Raises UserDatasetError if the bytes are malformed, have examples of another form, or exceed the limits.
     """
@@ -67,6 +69,7 @@ def decode_examples(content: bytes, name: str = "images") -> tuple[NDArray[Any],
         tensors = load(content)
     except BROKEN_TENSORS as error:
         raise UserDatasetError(f"not a valid safetensors object: {error}") from error
+    name = name or next((form for form in FORMS if form in tensors), "images")
     _check(name, tensors)
     return tensors[name], tensors.get(_LABELS)
 

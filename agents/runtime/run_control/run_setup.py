@@ -324,7 +324,7 @@ async def publish_start(
     """
     if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
         dataset = RunDataset.model_validate_json(await bus.objects.get(sources.dataset))
-        if (labels := decode_examples(await bus.objects.get(dataset.held_out))[1]) is not None:
+        if (labels := decode_examples(await bus.objects.get(dataset.held_out), None)[1]) is not None:
             check_criterion(config, dataset.classes, labels)
     started = RunStarted(
         run=run,

@@ -89,3 +89,8 @@ def test_a_damaged_user_dataset_is_decoded_or_raises_a_shard_error(position: int
     except UserDatasetError:
         return
     assert images.dtype == np.uint8
+
+
+def test_without_a_name_every_form_is_decoded():
+    vectors, labels = decode_examples(encode_examples(np.ones((2, 3), np.float32), np.array([1, 0])), None)
+    assert (vectors.shape, labels.tolist()) == ((2, 3), [1, 0])

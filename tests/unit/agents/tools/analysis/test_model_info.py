@@ -51,7 +51,7 @@ async def test_the_weights_alone_predict_for_the_rows_of_a_table(tmp_path, monke
     for name, part in (("first.csv", rows[:400]), ("rows.csv", rows[400:])):
         (tmp_path / name).write_text("\n".join(["price,town,label", *part]))
     data = fedbus.prepare(tmp_path / "first.csv", tmp_path / "data", held_out=tmp_path / "rows.csv", predict="classes")
-    run = fedbus.simulate(data=data, model=data.suggest_model(), users=4, rounds=5, workers=1)
+    run = fedbus.simulate(data=data, model=data.suggest_model(), users=4, rounds=5, workers=1, stop_after=5)
     forms = (ExportFormat.SAFETENSORS, ExportFormat.RAW)
     accuracy = await export_each(run._bus, run.view.started, forms, tmp_path)
     assert accuracy > 0.6
