@@ -157,8 +157,11 @@ def check_seals(seals: Sequence[str], expected: Expected) -> None:
         )
 
 
-def check_metrics(metrics: UpdateMetrics, expected: Expected) -> None:
+def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions: bool = True) -> None:
     """Check that a client's metrics agree with the task's labels and with each other, or are blank in a protected run.
+
+    Args:
+        has_predictions: False for the replay of a simulation that skipped them. Clients always predict.
 
     Raises:
         UpdateRefusedError: ``metrics``.
@@ -177,14 +180,17 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected) -> None:
         _check_count("predictions", len(metrics.predictions), 0)
         _check_count("mismatched_images", metrics.mismatched_images, 0)
         return
-    _check_count("predictions", len(metrics.predictions), len(labels))
+    predicts = has_predictions or config.steps.select != "all"
+    _check_count("predictions", len(metrics.predictions), len(labels) if predicts else 0)
     top = expected.classes if expected.classes is not None else 2**31
     if not all(0 <= value < top for value in metrics.predictions):
         raise UpdateRefusedError("metrics", f"a prediction must be a class from 0 to {top - 1}")
     steps, training = config.steps, config.training
     stopped_after = None if training.time_limit_s is None else metrics.trained_images
     epochs = expected.epochs or training.epochs
-    counts = account(metrics.predictions, labels, steps, epochs, stopped_after=stopped_after)
+    # Without predictions, no example counts as misclassified.
+    predictions = metrics.predictions if predicts else [label or 0 for label in labels]
+    counts = account(predictions, labels, steps, epochs, stopped_after=stopped_after)
     _check_count("examples", metrics.examples, counts.labelled)
     _check_count("mismatched_images", metrics.mismatched_images, counts.mismatched)
     _check_count("trained_images", metrics.trained_images, counts.trained)

@@ -97,6 +97,7 @@ class TaskInputs:
         is_over: called after each training step with the number of examples trained so far. If it returns True, the
             task ends, and its result is what has been trained. Clients apply ``spec.time_limit_s`` in this way.
         vectors: what the task needs beside the round's model, if the run keeps a state for each user.
+        predicts: False skips the predictions, which a task that trains on all examples needs only for its metrics.
     """
 
     task: TaskAssigned
@@ -105,6 +106,7 @@ class TaskInputs:
     base: NDArray[np.float32]
     is_over: Callable[[int], bool] = _never
     vectors: UserVectors = NO_VECTORS
+    predicts: bool = True
 
     @property
     def epochs(self) -> int:
@@ -181,7 +183,7 @@ class Predicted:
 
     Attributes:
         features: the inputs of the trainable layers.
-        labels: the predicted label of each example, int64 [n].
+        labels: the predicted label of each example, int64 [n]. Empty if the task skips the predictions.
         mismatched: the number of examples whose label differs from the prediction.
         chosen: the indices of the examples to train on.
     """
@@ -205,13 +207,19 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
                 f"{task.examples.shape}"
             )
     features = [UserFeatures(task_type, engine, task.examples) for task in tasks]
-    labels = np.concatenate([np.zeros(0, np.int64), *_predictions(task_type, engine, features)])
+    none = np.zeros(0, np.int64)
+    if not any(task.predicts or task.spec.select != "all" for task in tasks):
+        return [
+            Predicted(own, none, mismatched=0, chosen=choose(none, task.task.labels, "all"))
+            for task, own in zip(tasks, features, strict=True)
+        ]
+    labels = np.concatenate([none, *_predictions(task_type, engine, features)])
     ends = np.cumsum([len(task.examples) for task in tasks])
     return [
         Predicted(
             own_features,
             predicted,
-            mismatched=len(choose(predicted, task.task.labels, "mismatched")),
+            mismatched=len(choose(predicted.tolist(), task.task.labels, "mismatched")),
             chosen=choose(predicted, task.task.labels, task.spec.select),
         )
         for task, own_features, predicted in zip(tasks, features, np.split(labels, ends[:-1]), strict=True)

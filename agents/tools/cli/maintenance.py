@@ -24,7 +24,7 @@ def verify(run: RunOrRecording) -> None:
     Exit with 1 if there are problems.
     """
     name, verdict = asyncio.run(_verify(run))
-    images = "" if verdict.privacy else f"{verdict.images} images, "
+    images = f"{verdict.images} images, " if verdict.images else ""
     console.print(
         f"{name}: {verdict.events} events, {verdict.updates} accepted updates, {images}"
         f"{verdict.models} models recomputed"

@@ -51,6 +51,7 @@ class RoundInputs:
         control: the server's control variate, if the run has one.
         states: the states of users who have one, as bytes.
         masks_from: the run's seed, if the updates of a protected run get masks.
+        predicts: whether the users' examples are predicted before the training.
     """
 
     spec: TaskSpec
@@ -60,6 +61,7 @@ class RoundInputs:
     control: Vector | None = None
     states: Mapping[str, bytes] = field(default_factory=dict)
     masks_from: int | None = None
+    predicts: bool = True
 
     def for_tasks(self, tasks: Sequence[TaskAssigned]) -> RoundInputs:
         """Return the same inputs without the states of other users, which can take much memory."""
@@ -178,7 +180,8 @@ class EngineLearner:
         if shared.spec.keeps_user_state:
             personal = personal_parameters(self._manifest.trainable, shared.spec.personal)
             vectors = UserVectors(shared.state_of(task.user), shared.control, personal)
-        return TaskInputs(task, shared.spec, self._examples(task), shared.base, shared.end_of(task.user), vectors)
+        examples, is_over = self._examples(task), shared.end_of(task.user)
+        return TaskInputs(task, shared.spec, examples, shared.base, is_over, vectors, shared.predicts)
 
     def scores(self, model: Vector) -> ModelScores:
         """Return the scores of the model with these trainable parameters."""

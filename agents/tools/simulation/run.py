@@ -237,7 +237,10 @@ class SimulatedRun(Driver):
         control = None if spec.control is None else self._model(spec.control)
         states = self._states.begin(tasks, self._dispatcher.states.all())
         base, seed = self._model(plan.base_model), self._started.config.seed if self._keeps_updates else None
-        shared = RoundInputs(spec, base, plan.largest_value, control=control, states=states, masks_from=seed)
+        predicts = self._started.simulated is None or self._started.simulated.has_predictions
+        shared = RoundInputs(
+            spec, base, plan.largest_value, control=control, states=states, masks_from=seed, predicts=predicts
+        )
         self._arrivals.begin(tasks, shared, self._crew)
 
     def _model(self, ref: Ref) -> Vector:

@@ -125,6 +125,7 @@ class GatewayReplay:
         self._runs = Runs()
         self._is_simulated = False
         """Whether the run was simulated. Its updates have no seals then."""
+        self._has_predictions = True
         self._tasks: dict[TaskKey, tuple[TaskAssigned, Expected | None]] = {}
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
@@ -134,6 +135,7 @@ class GatewayReplay:
         match data:
             case RunStarted():
                 self._is_simulated = data.simulated is not None
+                self._has_predictions = data.simulated is None or data.simulated.has_predictions
             case UpdateSubmitted():
                 decided = self._decision(data)
                 outcome.expect(stored, "gateway", f"the update of {data.user} in round {data.round}", decided)
@@ -162,7 +164,7 @@ class GatewayReplay:
         try:
             if state is not None:
                 check_state(state, expected)
-            check_metrics(data.metrics, expected)
+            check_metrics(data.metrics, expected, has_predictions=self._has_predictions)
             if not self._is_simulated:
                 check_seals(data.seals, expected)
             if expected.config.protection is not None:
