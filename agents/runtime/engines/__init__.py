@@ -161,11 +161,20 @@ def open_engine(
 
 
 def open_remembering(
-    manifest: ArtifactManifest, files: Mapping[str, Path], *, choice: EngineChoice, threads: int = 1
+    manifest: ArtifactManifest,
+    files: Mapping[str, Path],
+    *,
+    choice: EngineChoice,
+    threads: int = 1,
+    wrap: Callable[[Engine], Engine] = lambda engine: engine,
 ) -> RememberedFeatures:
-    """Open the model as ``open_engine`` does, and keep the results of its frozen layers on this machine."""
+    """Open the model as ``open_engine`` does, and keep the results of its frozen layers on this machine.
+
+    Args:
+        wrap: returns the engine to use in place of the opened one, such as one that measures its time.
+    """
     engine = open_engine(manifest, files, choice=choice, threads=threads)
-    return RememberedFeatures(engine, _frozen_layers(manifest, choice))
+    return RememberedFeatures(wrap(engine), _frozen_layers(manifest, choice))
 
 
 def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLayers | None:

@@ -139,7 +139,7 @@ class CustomLearner(EngineLearner):
         )
         try:
             # Torch trains in place, in the memory of the array that it was given.
-            result = self._train(base.copy(), user)
+            result = self.arithmetic.timed(self._train)(base.copy(), user)
         except TrainingFunctionError:
             raise
         except Exception as error:

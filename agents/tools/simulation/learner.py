@@ -6,7 +6,7 @@ import hashlib
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -29,6 +29,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.tools.simulation.helpers import mask_seed
+from fedbus.agents.tools.simulation.time_shares import Stopwatch
 from fedbus.artifacts.manifest import STEP, ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import find
@@ -63,11 +64,9 @@ class RoundInputs:
     masks_from: int | None = None
     predicts: bool = True
 
-    def for_tasks(self, tasks: Sequence[TaskAssigned]) -> RoundInputs:
-        """Return the same inputs without the states of other users, which can take much memory."""
-        if not self.states:
-            return self
-        return replace(self, states={task.user: self.states[task.user] for task in tasks if task.user in self.states})
+    def states_of(self, tasks: Sequence[TaskAssigned]) -> dict[str, bytes]:
+        """Return the states of these tasks' users. Those of all users can take much memory."""
+        return {task.user: self.states[task.user] for task in tasks if task.user in self.states}
 
     def state_of(self, user: str) -> Vector | None:
         """Return the user's state, or None before the first one."""
@@ -126,12 +125,16 @@ class EngineLearner:
     """Trains one user after the other, with the same engine and the same bits as a native client, and evaluates models.
 
     Each worker process has its own copy.
+
+    Attributes:
+        arithmetic: measures the time inside the engine.
     """
 
     def __init__(self, data: RunData) -> None:
         self._data, self._manifest = data, data.manifest
         self._task_type = open_task_type(data.task_type, data.manifest.model)
         self._choice = choose(offered=data.manifest.offered)
+        self.arithmetic = Stopwatch()
 
     def __getstate__(self) -> dict[str, object]:
         """Leave out open models, which cannot be copied to another process. It opens them itself."""
@@ -150,7 +153,8 @@ class EngineLearner:
 
     @cached_property
     def _model(self) -> RememberedFeatures:
-        return open_remembering(self._manifest, self._data.paths_of(self._choice.maker.opens), choice=self._choice)
+        files = self._data.paths_of(self._choice.maker.opens)
+        return open_remembering(self._manifest, files, choice=self._choice, wrap=self.arithmetic.timed_engine)
 
     @cached_property
     def _scorer(self) -> HeldOutScorer:
@@ -247,7 +251,7 @@ class ManyUsersLearner(EngineLearner):
         # Imported here, because onnx loads slowly.
         from fedbus.artifacts.engines.many_users import ManyUsersEngine
 
-        return ManyUsersEngine(self._manifest, self._data.paths_of(STEP))
+        return self.arithmetic.timed_engine(ManyUsersEngine(self._manifest, self._data.paths_of(STEP)))
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""

@@ -9,13 +9,13 @@ function of a notebook.
 from __future__ import annotations
 
 import contextlib
+import gc
 import logging
 import multiprocessing
 import os
 import pickle
 import queue
 import signal
-import subprocess
 import sys
 import threading
 import time
@@ -23,18 +23,21 @@ import traceback
 import warnings
 from collections import deque
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import cycle
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
-from pathlib import Path
-from types import ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 
-import cloudpickle
+import numpy as np
 
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainingFunctionError
 from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.processes import ONE_THREAD, FreshProcess, Mailbox, copy_of
+from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch, TimeShares
 from fedbus.bus.errors import FedbusError
 
 log = logging.getLogger(__name__)
@@ -48,19 +51,12 @@ START_METHOD = "fork" if sys.platform == "linux" else "spawn"
 """How simulations and experiments start processes. Other systems cannot fork safely, so a process imports fedbus."""
 JOBS_AHEAD = 2
 """Jobs that a worker has at a time, so that it never waits for the next one."""
-JOBS_PER_WORKER = 4
-"""Jobs into which the tasks of a round are split for each worker, so that all end at about the same time."""
+JOB_BYTES = 1 << 24
+"""Most bytes of updates in the result of a job, unless one call of the engine trains more users."""
 END_S = 5.0
 """Seconds until a worker that does not end is killed."""
 CHECK_S = 1.0
 """Seconds between checks whether the workers still run. A process that one has started can keep its connection open."""
-_ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"), "1")
-"""Environment in which numerical libraries use one core, because each core has its own worker."""
-_PROGRAM = """import sys
-descriptor, sys.path[:], sys.argv[1:] = int(sys.argv[1]), sys.argv[2:], []
-from fedbus.agents.tools.simulation.workers import work_on_copy
-work_on_copy(descriptor)"""
-"""The program of a fresh worker. It takes over its parent's module path before it imports fedbus."""
 
 
 class WorkerFailedError(FedbusError):
@@ -87,7 +83,7 @@ class Elastic:
     """
 
     def __init__(self, learner: EngineLearner, most: int) -> None:
-        self._learner, self._most = learner, most
+        self._learner, self._most, self._cores = learner, most, min(most, available_cores())
         self._models = deque[Vector]()
         """The models to evaluate in this process."""
         self._workers: _Workers | None = None
@@ -96,6 +92,9 @@ class Elastic:
         self._forks = not isinstance(learner, CustomLearner)
         self._total_s = 0.0
         self._running = contextlib.ExitStack()
+        self._jobs = Stopwatch()
+        self._began_at, self._cpu_before_s = time.monotonic(), time.process_time()
+        _keep_freed_memory()
 
     def __enter__(self) -> Elastic:
         return self
@@ -108,6 +107,12 @@ class Elastic:
         """Name of the software that trains, as events contain it."""
         return self._learner.engine
 
+    def time_shares(self) -> TimeShares:
+        """Return what the cores have done so far."""
+        own = CpuSeconds(self._learner.arithmetic.seconds, self._jobs.seconds, time.process_time() - self._cpu_before_s)
+        processes = [own, *(self._workers.cpu_seconds if self._workers else ())]
+        return TimeShares.of(time.monotonic() - self._began_at, self._cores, processes)
+
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
         workers = self._employ() if self._was_long else None
@@ -116,12 +121,14 @@ class Elastic:
         return self._or_alone(workers.train(tasks, shared), tasks, shared)
 
     def _alone(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        updates, spent_s = self._learner.train(tasks, shared), 0.0
+        next_update, spent_s = self._jobs.timed(self._learner.train(tasks, shared).__next__), 0.0
         at_once = self._learner.at_once(shared.spec)
+        # Other programs make a short round seem long. Only a training function may wait for something, such as a GPU.
+        clock = time.process_time if self._forks else time.monotonic
         for done in range(1, len(tasks) + 1):
-            started = time.monotonic()
-            update = next(updates)
-            took_s = time.monotonic() - started
+            started = clock()
+            update = next_update()
+            took_s = clock() - started
             spent_s, self._total_s = spent_s + took_s, self._total_s + took_s
             pays = spent_s > ALONE_S and (self._forks or self._total_s > FRESH_AFTER_S)
             self._was_long = self._most > 1 and (self._workers is not None or (pays and len(tasks) > 1))
@@ -144,7 +151,7 @@ class Elastic:
         except TrainingFunctionError as error:
             self._stay_alone(f"in a worker, {error.message}")
         # A mistake in the function raises its error again, now with its traceback.
-        yield from self._learner.train(tasks[done:], shared)
+        yield from self._alone(tasks[done:], shared)
 
     def _stay_alone(self, reason: str) -> None:
         if self._most > 1:
@@ -160,7 +167,9 @@ class Elastic:
 
     def scores(self) -> ModelScores:
         """Return the result of the oldest evaluation, and wait for it."""
-        return self._workers.scores() if self._workers else self._learner.scores(self._models.popleft())
+        if self._workers:
+            return self._workers.scores()
+        return self._jobs.timed(self._learner.scores)(self._models.popleft())
 
     def _employ(self) -> _Workers | None:
         """Return the workers, or None if they cannot start. New ones get the models that wait for their evaluation."""
@@ -173,6 +182,37 @@ class Elastic:
             while self._models:
                 self._workers.evaluate(self._models.popleft())
         return self._workers
+
+
+class _Training(NamedTuple):
+    """The job to train some users of a round. ``shared`` is None if the worker has it from its last such job."""
+
+    tasks: Sequence[TaskAssigned]
+    shared: RoundInputs | None
+    states: dict[str, bytes]
+
+
+@dataclass
+class _Worker:
+    """A worker process. Jobs and their results pass through its mailboxes in turn, and the connection announces them.
+
+    Attributes:
+        held: the numbers of its unfinished jobs, each with its mailbox.
+        shared: the inputs that it got last.
+        evaluation: the number of its last evaluation.
+    """
+
+    process: BaseProcess | FreshProcess
+    mailboxes: Iterator[Mailbox]
+    held: deque[tuple[int, Mailbox]] = field(default_factory=deque)
+    shared: RoundInputs | None = None
+    evaluation: int = 0
+    cpu_seconds: CpuSeconds = field(default_factory=CpuSeconds)
+
+    @property
+    def load(self) -> int:
+        """The number of its jobs. An evaluation can take long, so no job should wait behind it."""
+        return JOBS_AHEAD if self.held and self.held[-1][0] == self.evaluation else len(self.held)
 
 
 class _Workers:
@@ -189,9 +229,9 @@ class _Workers:
 
     def __init__(self, learner: EngineLearner, count: int, *, forks: bool) -> None:
         self._learner = learner
-        self._waiting = deque[tuple[int, Any]]()
-        self._held: dict[Connection, int] = {}
-        self._processes: dict[Connection, BaseProcess | _FreshProcess] = {}
+        self._waiting = deque[tuple[int, _Training | Vector]]()
+        self._workers: dict[Connection, _Worker] = {}
+        self._mailboxes: list[Mailbox] = []
         self._results: dict[int, Any] = {}
         self._next_job = 0
         self._evaluations = deque[int]()
@@ -204,16 +244,21 @@ class _Workers:
             self.__exit__()
             raise
 
+    def _new_mailboxes(self) -> list[Mailbox]:
+        self._mailboxes.extend(Mailbox() for _ in range(JOBS_AHEAD))
+        return self._mailboxes[-JOBS_AHEAD:]
+
     def _fork(self, count: int) -> None:
         context = multiprocessing.get_context("fork")
         for _ in range(count):
-            here, there = context.Pipe()
-            process = context.Process(target=_work, args=(there, self._learner, (here, *self._processes)), daemon=True)
+            (here, there), mailboxes = context.Pipe(), self._new_mailboxes()
+            arguments = (there, mailboxes, self._learner, (here, *self._workers))
+            process = context.Process(target=_work, args=arguments, daemon=True)
             with there, warnings.catch_warnings():
                 # Python warns of any thread. Those of numpy's matrix products survive a fork.
                 warnings.simplefilter("ignore", DeprecationWarning)
                 process.start()
-            self._processes[here], self._held[here] = process, 0
+            self._workers[here] = _Worker(process, cycle(mailboxes))
 
     def _start_fresh(self, count: int) -> None:
         try:
@@ -221,13 +266,13 @@ class _Workers:
         except Exception as error:
             raise _NotCopiedError(f"{type(error).__name__}: {error}") from None
         for _ in range(count):
-            here, there = multiprocessing.Pipe()
+            (here, there), mailboxes = multiprocessing.Pipe(), self._new_mailboxes()
             with there:
-                self._processes[here], self._held[here] = _FreshProcess(there), 0
-        for connection in self._processes:
+                self._workers[here] = _Worker(FreshProcess(there, mailboxes), cycle(mailboxes))
+        for connection in self._workers:
             with self._explained(connection):
                 connection.send_bytes(copy)
-        for connection in self._processes:
+        for connection in self._workers:
             with self._explained(connection):
                 if problem := connection.recv():
                     raise _NotCopiedError(problem)
@@ -236,26 +281,26 @@ class _Workers:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for connection in self._processes:
+        for connection in self._workers:
             connection.close()
-        for process in self._processes.values():
-            process.join(END_S)
-            if process.exitcode is None:
-                process.kill()
-                process.join()
+        for mailbox in self._mailboxes:
+            mailbox.close()
+        for worker in self._workers.values():
+            worker.process.join(END_S)
+            if worker.process.exitcode is None:
+                worker.process.kill()
+                worker.process.join()
 
     @property
-    def engine(self) -> str:
-        """Name of the software that trains, as events contain it."""
-        return self._learner.engine
+    def cpu_seconds(self) -> list[CpuSeconds]:
+        """The CPU time of each worker until its latest result."""
+        return [worker.cpu_seconds for worker in self._workers.values()]
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
-        workers = len(self._processes)
-        share, all_of_one = -(-len(tasks) // (JOBS_PER_WORKER * workers)), -(-len(tasks) // workers)
-        size = max(1, share, min(self._learner.at_once(shared.spec), all_of_one))
-        parts = [tasks[start : start + size] for start in range(0, len(tasks), size)]
-        jobs = [self._begin((part, shared.for_tasks(part))) for part in parts]
+        at_once, most = self._learner.at_once(shared.spec), JOB_BYTES // shared.base.nbytes
+        parts = (tasks[part] for part in shrinking_parts(len(tasks), len(self._workers), at_once, most))
+        jobs = [self._begin(_Training(part, shared, shared.states_of(part))) for part in parts]
         self._hand_out()
         return (update for job in jobs for update in self._result(job))
 
@@ -269,32 +314,41 @@ class _Workers:
         scores: ModelScores = self._result(self._evaluations.popleft())
         return scores
 
-    def _begin(self, job: Any) -> int:
+    def _begin(self, job: _Training | Vector) -> int:
         self._next_job += 1
         self._waiting.append((self._next_job, job))
         return self._next_job
 
     def _hand_out(self) -> None:
-        """Give waiting jobs to the workers with the fewest."""
+        """Give waiting jobs to the workers with the fewest. The last jobs go to whichever worker is idle first."""
         while self._waiting:
-            connection = min(self._held, key=self._held.__getitem__)
-            if self._held[connection] >= JOBS_AHEAD:
+            connection, worker = min(self._workers.items(), key=lambda item: item[1].load)
+            if worker.load >= (JOBS_AHEAD if len(self._waiting) > len(self._workers) else 1):
                 return
-            self._held[connection] += 1
+            number, job = self._waiting.popleft()
+            if not isinstance(job, _Training):
+                worker.evaluation = number
+            elif job.shared is None or job.shared is worker.shared:
+                job = job._replace(shared=None)
+            else:
+                worker.shared, job = job.shared, job._replace(shared=replace(job.shared, states={}))
+            mailbox = next(worker.mailboxes)
+            mailbox.put(job)
+            worker.held.append((number, mailbox))
             with self._explained(connection):
-                connection.send(self._waiting.popleft())
+                connection.send_bytes(b"")
 
     def _result(self, job: int) -> Any:
         while job not in self._results:
-            ready = wait(list(self._held), CHECK_S)
-            for connection, process in self._processes.items():
+            ready = wait(list(self._workers), CHECK_S)
+            for connection, worker in self._workers.items():
                 if connection in ready:
                     with self._explained(connection):
-                        number, result = connection.recv()
-                    self._held[connection] -= 1
-                    self._results[number] = result
-                elif not ready and process.exitcode is not None:
-                    raise _ended(process)
+                        connection.recv_bytes()
+                    number, mailbox = worker.held.popleft()
+                    self._results[number], worker.cpu_seconds = mailbox.get()
+                elif not ready and worker.process.exitcode is not None:
+                    raise _ended(worker.process)
             self._hand_out()
         result = self._results.pop(job)
         if isinstance(result, FedbusError):
@@ -307,16 +361,30 @@ class _Workers:
         try:
             yield
         except (EOFError, OSError):
-            raise _ended(self._processes[connection]) from None
+            raise _ended(self._workers[connection].process) from None
 
 
-def _ended(process: BaseProcess | _FreshProcess) -> WorkerFailedError:
+def shrinking_parts(tasks: int, workers: int, at_once: int, most: int) -> Iterator[slice]:
+    """Split the tasks of a round into jobs that get smaller, so that all workers end at about the same time.
+
+    Args:
+        at_once: the number of users in one call of the engine. A job has whole calls, unless a worker would get none.
+        most: the largest number of tasks in a job with several calls.
+    """
+    start, unit = 0, min(at_once, -(-tasks // workers))
+    while start < tasks:
+        size = unit * max(1, min((tasks - start) // (JOBS_AHEAD * workers), most) // unit)
+        yield slice(start, start + size)
+        start += size
+
+
+def _ended(process: BaseProcess | FreshProcess) -> WorkerFailedError:
     process.join(END_S)
     hint = "its memory was probably exhausted: use fewer workers" if process.exitcode == -signal.SIGKILL else ""
     return WorkerFailedError(f"a worker process ended with exit code {process.exitcode}", hint=hint)
 
 
-def work_on_copy(descriptor: int) -> None:
+def work_on_copy(descriptor: int, *mailboxes: int) -> None:
     """Receive a learner in a fresh process, answer why it cannot be loaded or with an empty text, and work."""
     connection = Connection(descriptor)
     with contextlib.suppress(EOFError, ConnectionError):
@@ -328,10 +396,13 @@ def work_on_copy(descriptor: int) -> None:
             return
         del copy
         connection.send("")
-        _work(connection, learner)
+        _keep_freed_memory()
+        _work(connection, list(map(Mailbox, mailboxes)), learner)
 
 
-def _work(connection: Connection, learner: EngineLearner, inherited: Sequence[Connection] = ()) -> None:
+def _work(
+    connection: Connection, mailboxes: Sequence[Mailbox], learner: EngineLearner, inherited: Sequence[Connection] = ()
+) -> None:
     """Carry out jobs until the simulation closes the connection."""
     # Ctrl-C reaches all processes of the terminal. The simulation ends its workers itself.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
@@ -339,28 +410,40 @@ def _work(connection: Connection, learner: EngineLearner, inherited: Sequence[Co
         # As long as a copy of the other end is open, a worker does not notice that the simulation has ended.
         other.close()
     use_one_thread()
-    jobs = queue.SimpleQueue[tuple[int, Any]]()
-    threading.Thread(target=_receive, args=(connection, jobs), daemon=True).start()
-    while True:
-        number, job = jobs.get()
-        result: Any
+    # The garbage collector would copy the pages of all inherited objects.
+    gc.freeze()
+    announced = queue.SimpleQueue[bytes]()
+    threading.Thread(target=_receive, args=(connection, announced), daemon=True).start()
+    shared, jobs, learner.arithmetic.seconds = None, Stopwatch(), 0.0
+
+    @jobs.timed
+    def result_of(job: _Training | Vector) -> object:
+        nonlocal shared
         try:
-            result = list(learner.train(*job)) if isinstance(job, tuple) else learner.scores(job)
+            if not isinstance(job, _Training):
+                return learner.scores(job)
+            shared = job.shared or shared
+            assert shared is not None
+            return list(learner.train(job.tasks, replace(shared, states=job.states)))
         except FedbusError as error:
-            result = error
+            return error
         except Exception:
-            result = WorkerFailedError(f"a worker process failed:\n{traceback.format_exc()}")
-        connection.send((number, result))
+            return WorkerFailedError(f"a worker process failed:\n{traceback.format_exc()}")
+
+    for mailbox in cycle(mailboxes):
+        announced.get()
+        result = result_of(mailbox.get())
+        mailbox.put((result, CpuSeconds(learner.arithmetic.seconds, jobs.seconds, time.process_time())))
+        del result
+        with contextlib.suppress(ConnectionError):
+            connection.send_bytes(b"")
 
 
-def _receive(connection: Connection, jobs: queue.SimpleQueue[tuple[int, Any]]) -> None:
-    """Receive jobs while the worker is busy, and end the process when the simulation has ended.
-
-    Otherwise, simulation and worker could both wait for the other to read a large message.
-    """
+def _receive(connection: Connection, announced: queue.SimpleQueue[bytes]) -> None:
+    """Pass on the announcements of jobs, and end the process when the simulation has ended, also during a job."""
     try:
         while True:
-            jobs.put(connection.recv())
+            announced.put(connection.recv_bytes())
     except (EOFError, OSError):
         if os.getpgrp() == os.getpid():
             # A fresh worker also ends the processes that a training function has started.
@@ -368,78 +451,19 @@ def _receive(connection: Connection, jobs: queue.SimpleQueue[tuple[int, Any]]) -
         os._exit(0)
 
 
+def _keep_freed_memory() -> None:
+    """Let the C library reuse the memory of large arrays. Otherwise, the system clears new pages for each of them.
+
+    After glibc has freed a block of up to 32 MiB, it keeps smaller ones: see M_MMAP_THRESHOLD in mallopt(3).
+    """
+    np.empty(31 << 20, np.uint8)
+
+
 def use_one_thread() -> None:
     """Let a forked process use one core.
 
     The threads of OpenMP do not survive a fork, and torch would wait for them without end.
     """
-    os.environ.update(_ONE_THREAD)
+    os.environ.update(ONE_THREAD)
     if (torch := sys.modules.get("torch")) is not None:
         torch.set_num_threads(1)
-
-
-class _FreshProcess:
-    """A worker in a new Python process, with the methods of a process of ``multiprocessing``.
-
-    It starts a new session, so Ctrl-C does not reach it. Its child processes end with it.
-    """
-
-    def __init__(self, connection: Connection) -> None:
-        self._process = subprocess.Popen(
-            [sys.executable, "-u", "-c", _PROGRAM, str(connection.fileno()), *map(str, sys.path)],
-            pass_fds=[connection.fileno()],
-            stdin=subprocess.DEVNULL,
-            env=os.environ | _ONE_THREAD,
-            start_new_session=True,
-        )
-
-    @property
-    def exitcode(self) -> int | None:
-        """The exit code, or None while the process runs."""
-        return self._process.poll()
-
-    def join(self, timeout: float | None = None) -> None:
-        """Wait at most so many seconds for the end of the process, and then end those that it has started."""
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            self._process.wait(timeout)
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._process.pid, signal.SIGTERM)
-
-    def kill(self) -> None:
-        """Kill the process."""
-        self._process.kill()
-
-
-def copy_of(value: object) -> bytes:
-    """Pickle a value, with the functions of the user's own modules and the global variables that they use.
-
-    A worker that imported these modules would miss what the program has changed in them, such as a learning rate.
-    """
-    own = [module for module in _own_modules() if module.__name__ not in cloudpickle.list_registry_pickle_by_value()]
-    for module in own:
-        cloudpickle.register_pickle_by_value(module)
-    try:
-        return bytes(cloudpickle.dumps(value))
-    finally:
-        for module in own:
-            cloudpickle.unregister_pickle_by_value(module)
-
-
-def _own_modules() -> Iterator[ModuleType]:
-    """Yield the modules below the working folder or the script's folder that are not installed packages."""
-    own, installed = (Path.cwd(), Path(sys.path[0]).absolute()), (Path(sys.prefix), Path(sys.base_prefix))
-    for name, module in list(sys.modules.items()):
-        # Libraries of cffi pass `isinstance`, but are not modules.
-        if not issubclass(type(module), ModuleType):
-            continue
-        # Other ways to read the attribute would make lazy modules import their content.
-        spec = object.__getattribute__(module, "__dict__").get("__spec__")
-        if spec is None or spec.name != name or name.partition(".")[0] == "fedbus":
-            continue
-        path = Path(spec.origin or "")
-        if path.suffix != ".py" or {"site-packages", "dist-packages"} & set(path.parts):
-            continue
-        # An environment can be in the working folder, and the working folder can be below /usr.
-        folder = next((parent for parent in path.parents if parent in (*installed, *own)), None)
-        if folder is not None and folder not in installed:
-            yield module

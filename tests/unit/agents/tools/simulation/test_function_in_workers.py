@@ -16,7 +16,8 @@ import pytest
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError
-from fedbus.agents.tools.simulation.workers import WorkerFailedError, copy_of
+from fedbus.agents.tools.simulation.processes import copy_of
+from fedbus.agents.tools.simulation.workers import WorkerFailedError
 from tests.unit.agents.tools.simulation.test_simulate import events_of, shifted, simulated, small
 
 SCRIPT = """
@@ -59,7 +60,7 @@ def test_a_plain_script_trains_with_openmp_a_data_loader_and_its_own_changed_mod
     assert (done.returncode, done.stderr) == (0, "")
     processes, factors = zip(*map(str.split, done.stdout.splitlines()), strict=True)
     assert factors == ("0.5",) * 4
-    assert len(set(processes)) == 3
+    assert len(set(processes)) > 1
 
 
 def test_a_library_of_cffi_among_the_modules_does_not_prevent_a_copy():
@@ -120,7 +121,7 @@ def test_a_killed_worker_is_explained_although_its_child_keeps_the_connection_op
 
 
 def test_large_jobs_and_results_do_not_block_each_other(caplog: pytest.LogCaptureFixture):
-    """A pipe holds 64 KB. With more, simulation and worker would wait for each other to read."""
+    """Jobs and results are larger than a pipe."""
     config = small(users=60, images_per_user=30, rounds=1)
     assert simulated(config, train=shifted, workers=1).finished == simulated(config, train=shifted, workers=2).finished
     assert warnings_in(caplog) == []

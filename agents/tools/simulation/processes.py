@@ -1,0 +1,131 @@
+"""Start fresh worker processes, and pass values to workers."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import pickle
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from multiprocessing.connection import Connection
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import cloudpickle
+
+ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"), "1")
+"""Environment in which numerical libraries use one core, because each core has its own worker."""
+_PROGRAM = """import sys
+descriptors, sys.path[:], sys.argv[1:] = sys.argv[1].split(), sys.argv[2:], []
+from fedbus.agents.tools.simulation.workers import work_on_copy
+work_on_copy(*map(int, descriptors))"""
+"""The program of a fresh worker. It takes over its parent's module path before it imports fedbus."""
+
+
+class Mailbox:
+    """A file without a name, in which two processes take turns to leave a value. It vanishes with them.
+
+    A pipe holds only a small part of a model, so the writer would wait for the reader, and both would switch often.
+
+    Args:
+        descriptor: that of another process's mailbox. By default, a new one is created.
+    """
+
+    def __init__(self, descriptor: int | None = None) -> None:
+        self.descriptor = _nameless_file() if descriptor is None else descriptor
+
+    def put(self, value: object) -> None:
+        """Replace the value."""
+        with open(self.descriptor, "wb", closefd=False) as file:
+            file.seek(0)
+            pickle.dump(value, file, pickle.HIGHEST_PROTOCOL)
+
+    def get(self) -> Any:
+        """Return the value."""
+        with open(self.descriptor, "rb", closefd=False) as file:
+            file.seek(0)
+            return pickle.load(file)
+
+    def close(self) -> None:
+        """Close the file in this process."""
+        os.close(self.descriptor)
+
+
+def _nameless_file() -> int:
+    """Return the descriptor of a new file, which is in memory if the system allows it."""
+    with contextlib.suppress(AttributeError, OSError):
+        return os.memfd_create("fedbus-mailbox")
+    with tempfile.TemporaryFile(prefix="fedbus-mailbox-") as file:
+        return os.dup(file.fileno())
+
+
+class FreshProcess:
+    """A worker in a new Python process, with the methods of a process of ``multiprocessing``.
+
+    It starts a new session, so Ctrl-C does not reach it. Its child processes end with it.
+    """
+
+    def __init__(self, connection: Connection, mailboxes: Sequence[Mailbox]) -> None:
+        descriptors = [connection.fileno(), *(mailbox.descriptor for mailbox in mailboxes)]
+        self._process = subprocess.Popen(
+            [sys.executable, "-u", "-c", _PROGRAM, " ".join(map(str, descriptors)), *map(str, sys.path)],
+            pass_fds=descriptors,
+            stdin=subprocess.DEVNULL,
+            env=os.environ | ONE_THREAD,
+            start_new_session=True,
+        )
+
+    @property
+    def exitcode(self) -> int | None:
+        """The exit code, or None while the process runs."""
+        return self._process.poll()
+
+    def join(self, timeout: float | None = None) -> None:
+        """Wait at most so many seconds for the end of the process, and then end those that it has started."""
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self._process.wait(timeout)
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._process.pid, signal.SIGTERM)
+
+    def kill(self) -> None:
+        """Kill the process."""
+        self._process.kill()
+
+
+def copy_of(value: object) -> bytes:
+    """Pickle a value, with the functions of the user's own modules and the global variables that they use.
+
+    A worker that imported these modules would miss what the program has changed in them, such as a learning rate.
+    """
+    own = [module for module in _own_modules() if module.__name__ not in cloudpickle.list_registry_pickle_by_value()]
+    for module in own:
+        cloudpickle.register_pickle_by_value(module)
+    try:
+        return bytes(cloudpickle.dumps(value))
+    finally:
+        for module in own:
+            cloudpickle.unregister_pickle_by_value(module)
+
+
+def _own_modules() -> Iterator[ModuleType]:
+    """Yield the modules below the working folder or the script's folder that are not installed packages."""
+    own, installed = (Path.cwd(), Path(sys.path[0]).absolute()), (Path(sys.prefix), Path(sys.base_prefix))
+    for name, module in list(sys.modules.items()):
+        # Libraries of cffi pass `isinstance`, but are not modules.
+        if not issubclass(type(module), ModuleType):
+            continue
+        # Other ways to read the attribute would make lazy modules import their content.
+        spec = object.__getattribute__(module, "__dict__").get("__spec__")
+        if spec is None or spec.name != name or name.partition(".")[0] == "fedbus":
+            continue
+        path = Path(spec.origin or "")
+        if path.suffix != ".py" or {"site-packages", "dist-packages"} & set(path.parts):
+            continue
+        # An environment can be in the working folder, and the working folder can be below /usr.
+        folder = next((parent for parent in path.parents if parent in (*installed, *own)), None)
+        if folder is not None and folder not in installed:
+            yield module
