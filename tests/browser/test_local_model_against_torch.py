@@ -126,11 +126,12 @@ async def test_a_cnn_learns_as_in_torch(
     server: Server, chromium: Browser, chromium_with_gpu: Browser, optimizer: str, device: str
 ) -> None:
     torch.manual_seed(1)
-    layers = nn.Conv2d(1, 4, 3), nn.ReLU(), nn.MaxPool2d(2), nn.Conv2d(4, 6, 3), nn.Tanh(), nn.Flatten()
-    module = nn.Sequential(*layers, nn.Linear(54, 3))
+    # The second convolution is large enough for Winograd's method.
+    layers = nn.Conv2d(1, 16, 3), nn.ReLU(), nn.MaxPool2d(2), nn.Conv2d(16, 16, 3), nn.Tanh(), nn.Flatten()
+    module = nn.Sequential(*layers, nn.Linear(400, 3))
     initial, name = copy.deepcopy(module.state_dict()), f"cnn-{optimizer}-{device}"
-    server.build(name, Model(module, Images(12, channels=1), ["a", "b", "c"]), optimizer=optimizer)
-    images, inputs, labels = random_images(11, 12)
+    server.build(name, Model(module, Images(16, channels=1), ["a", "b", "c"]), optimizer=optimizer)
+    images, inputs, labels = random_images(11, 16)
     reference, rate = (DecoupledSgd, RATE) if optimizer == "sgd" else (OrtAdamW, 0.003)
     losses = train(module, lambda at: cross_entropy(module(inputs[at]), torch.tensor(labels[at])), 11, reference, rate)
     async with server.page(chromium_with_gpu if device == "webgpu" else chromium) as page:

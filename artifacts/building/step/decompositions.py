@@ -1,6 +1,7 @@
 """Decompose torch operators, mostly gradients, into operators that ONNX has.
 
-The gradients of convolutions and of pooling extract windows from the images, and multiply matrices.
+The gradients of convolutions and of pooling extract windows from the images, and multiply matrices. `winograd.py` has a
+faster way for the most common convolutions.
 """
 
 from __future__ import annotations
@@ -15,6 +16,9 @@ import torch
 from torch import Tensor
 from torch._decomp import core_aten_decompositions, get_decompositions
 from torch.nn.functional import pad
+
+from fedbus.artifacts.building.step import winograd
+from fedbus.artifacts.building.step.windows import extract_windows
 
 aten = torch.ops.aten
 _Extents = Sequence[int]
@@ -40,13 +44,17 @@ def convolution_backward(
     """
     images_gradient = weight_gradient = bias_gradient = None
     stride, padding, dilation = (_per_axis(values, weight.ndim - 2) for values in (stride, padding, dilation))
-    if output_mask[0] and transposed:
-        images_gradient = aten.convolution(gradient, weight, None, stride, padding, dilation, False, [0], groups)
-    elif output_mask[0]:
-        images_gradient = _input_gradient(gradient, weight, images.shape[2:], stride, padding, dilation, groups)
-    if output_mask[1]:
-        inputs, results = (gradient, images) if transposed else (images, gradient)
-        weight_gradient = _weight_gradient(inputs, results, weight.shape, stride, padding, dilation, groups)
+    if not transposed and {*stride, *dilation, groups} == {1} and winograd.saves_time(images, weight):
+        both = winograd.gradients(gradient, images, weight, padding)
+        images_gradient, weight_gradient = (value if output_mask[at] else None for at, value in enumerate(both))
+    else:
+        if output_mask[0] and transposed:
+            images_gradient = aten.convolution(gradient, weight, None, stride, padding, dilation, False, [0], groups)
+        elif output_mask[0]:
+            images_gradient = _input_gradient(gradient, weight, images.shape[2:], stride, padding, dilation, groups)
+        if output_mask[1]:
+            inputs, results = (gradient, images) if transposed else (images, gradient)
+            weight_gradient = _weight_gradient(inputs, results, weight.shape, stride, padding, dilation, groups)
     if output_mask[2]:
         bias_gradient = gradient.sum([0, *range(2, gradient.ndim)])
     return images_gradient, weight_gradient, bias_gradient
@@ -67,7 +75,7 @@ def _weight_gradient(
     is the other way round.
     """
     # With the batch as last axis, extracting windows copies longer contiguous blocks, which is faster.
-    patches = _extract_windows(inputs.movedim(0, -1), shape[2:], stride, padding, dilation, results.shape[2:])
+    patches = extract_windows(inputs.movedim(0, -1), shape[2:], stride, padding, dilation, results.shape[2:])
     patches = patches.reshape(groups, prod(shape[1:]), -1)
     rows = results.movedim(0, -1).reshape(groups, shape[0] // groups, -1)
     # Transposing the rows is cheaper than transposing the patches, which are larger.
@@ -99,37 +107,6 @@ def _input_gradient(
     return result
 
 
-def _extract_windows(
-    images: Tensor,
-    kernel: _Extents,
-    stride: _Extents,
-    padding: _Extents,
-    dilation: _Extents,
-    positions: _Extents,
-    pad_value: float = 0.0,
-) -> Tensor:
-    """Return the values under a kernel at each of its positions.
-
-    For images [a, ..., b], the result is [a, values of the kernel, positions, b]. `positions` contains the number of
-    positions along each axis between a and b.
-    """
-    ends = [(count - 1) * step + gap * (size - 1) + 1
-            for count, step, gap, size in zip(positions, stride, dilation, kernel, strict=True)]  # fmt: skip
-    after = [max(0, end - edge - extent) for end, edge, extent in zip(ends, padding, images.shape[1:-1], strict=True)]
-    if any(padding) or any(after):
-        # pad takes the widths of the last axis first.
-        widths = zip(reversed(padding), reversed(after), strict=True)
-        images = pad(images, [0, 0, *(width for pair in widths for width in pair)], value=pad_value)
-    # Compute for each value of each window its index in the flattened image, one axis after the other.
-    index = torch.zeros(1, 1, dtype=torch.int64)
-    for size, step, gap, count, extent in zip(kernel, stride, dilation, positions, images.shape[1:-1], strict=True):
-        along_axis = torch.arange(size).unsqueeze(1) * gap + torch.arange(count) * step
-        index = index[:, None, :, None] * extent + along_axis.unsqueeze(1)
-        index = index.flatten(0, 1).flatten(1)
-    windows = images.flatten(1, -2).index_select(1, index.flatten())
-    return windows.reshape(images.shape[0], prod(kernel), prod(positions), images.shape[-1])
-
-
 def _per_axis(values: _Extents, rank: int) -> list[int]:
     """Return one number for each axis. torch accepts a single number for all axes."""
     return list(values) * rank if len(values) == 1 else list(values)
@@ -151,7 +128,7 @@ def max_pool_backward(
     if (stride, padding, dilation) == (kernel, [0, 0], [1, 1]) and images.shape[-2:] == _times(positions, kernel):
         return _max_of_tiles_backward(gradient, images, kernel)
     planes = images.reshape(1, -1, *images.shape[-2:]).movedim(1, -1)
-    (windows,) = _extract_windows(planes, kernel, stride, padding, dilation, positions, pad_value=-math.inf)
+    (windows,) = extract_windows(planes, kernel, stride, padding, dilation, positions, pad_value=-math.inf)
     numbers = torch.arange(size).reshape(size, 1, 1)
     is_largest = (windows.argmax(0) == numbers).to(gradient.dtype)
     in_windows = is_largest * gradient.reshape(-1, math.prod(positions)).T

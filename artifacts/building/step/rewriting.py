@@ -49,6 +49,8 @@ def simplify_graph(graph: GraphModule) -> None:
             node.target, node.args = aten.mean.dim, (node.args[0], _TO_ONE[node.target], True)
         elif node.target in _RESIZING:
             _resize_by_matmul(graph, node, f"{FOLDED}resizing_{position}")
+        elif node.target is aten.max_pool2d.default:
+            _pool_before_relu(node)
         elif node.target in _CASTS and node.meta["val"].dtype == node.args[0].meta["val"].dtype:
             node.replace_all_uses_with(node.args[0])
         elif node.target is aten._assert_tensor_metadata.default:
@@ -56,6 +58,16 @@ def simplify_graph(graph: GraphModule) -> None:
     graph.graph.eliminate_dead_code()
     _prune_positions(graph.graph)
     graph.recompile()
+
+
+def _pool_before_relu(pool: Any) -> None:
+    """Exchange a ReLU with the max pooling after it, so that the ReLU and its gradient get fewer values."""
+    relu = pool.args[0]
+    if relu.target is aten.relu.default and len(relu.users) == len(relu.args[0].users) == 1:
+        pool.replace_all_uses_with(relu)
+        pool.replace_input_with(relu, relu.args[0])
+        pool.append(relu)
+        relu.args, relu.meta = (pool,), dict(pool.meta)
 
 
 def _resize_by_matmul(graph: GraphModule, node: Any, name: str) -> None:

@@ -64,6 +64,15 @@ def test_the_last_layer_computes_only_the_token_that_is_read(read: Callable[[Ten
     torch.testing.assert_close(graph(tokens), model(tokens))
 
 
+def test_a_relu_before_max_pooling_gets_only_the_maxima() -> None:
+    torch.manual_seed(3)
+    model, images = nn.Sequential(nn.Conv2d(1, 2, 3), nn.ReLU(), nn.MaxPool2d(2)), torch.randn(3, 1, 10, 10)
+    graph = export_graph(model, images)
+    (relu,) = graph.graph.find_nodes(op="call_function", target=torch.ops.aten.relu.default)
+    assert relu.args[0].meta["val"].shape[1:] == (2, 4, 4)
+    assert torch.equal(graph(images), model(images))
+
+
 def test_layers_that_treat_tokens_alike_compute_on_one_matrix_of_rows() -> None:
     torch.manual_seed(3)
     model = nn.Sequential(nn.Linear(WIDTH, WIDTH), nn.GELU(), nn.LayerNorm(WIDTH), nn.Linear(WIDTH, 3), nn.Tanh())

@@ -29,7 +29,10 @@ def built(model: Model, mode: str, folder: Path, *more: str) -> ArtifactManifest
 
 @pytest.mark.parametrize(
     "name",
-    ["logistic regression", *(pytest.param(name, marks=pytest.mark.large) for name in ("convolutions", "attention"))],
+    [
+        "logistic regression",
+        *(pytest.param(name, marks=pytest.mark.large) for name in ("convolutions", "wide convolutions", "attention")),
+    ],
 )
 def test_models_of_many_operators_train_as_in_torch(name: str, tmp_path: Path) -> None:
     build = built(MODULES[name](), "full", tmp_path, STEP_HALF).build
@@ -73,6 +76,10 @@ def test_models_of_hugging_face_train_as_in_torch(name: str, mode: str, tmp_path
         ((3, 8), (4, 4), (4, 4), (0, 0), (1, 1), 1, False),
         ((6, 4), (3, 3), (2, 2), (1, 1), (1, 1), 2, True),
         ((3, 8), (5,), (3,), (2,), (1,), 1, False),
+        # Winograd's method, with tiles that fit the results and tiles that reach beyond them.
+        ((16, 17), (3, 3), (1, 1), (0, 1), (1, 1), 1, False),
+        ((18, 16), (3, 3), (1, 1), (4, 2), (1, 1), 1, False),
+        ((16, 16), (5, 5), (1, 1), (2, 0), (1, 1), 1, False),
     ],
 )
 def test_gradients_of_convolutions_are_those_of_torch(
@@ -81,7 +88,7 @@ def test_gradients_of_convolutions_are_those_of_torch(
 ) -> None:  # fmt: skip
     torch.manual_seed(0)
     inputs, outputs = channels
-    images = torch.randn(2, inputs, *[13] * len(kernel))
+    images = torch.randn(2, inputs, *(14, 13)[-len(kernel) :])
     weight = torch.randn(*((inputs, outputs // groups) if transposed else (outputs, inputs // groups)), *kernel)
     settings = (stride, padding, dilation, transposed, [0] * len(kernel), groups)
     gradient = torch.randn_like(aten.convolution(images, weight, None, *settings))

@@ -93,9 +93,18 @@ def _convolutions() -> nn.Module:
     )  # fmt: skip
 
 
+def _wide_convolutions() -> nn.Module:
+    """A model with enough channels for Winograd's method."""
+    return nn.Sequential(
+        nn.Conv2d(3, 16, 3), nn.ReLU(), nn.Conv2d(16, 16, 5, padding=2), nn.ReLU(), nn.MaxPool2d(2),
+        nn.Conv2d(16, 24, 3), nn.ReLU(), nn.Flatten(), nn.Linear(24 * 36, 4),
+    )  # fmt: skip
+
+
 MODULES: dict[str, Callable[[], Model]] = {
     "logistic regression": lambda: Model(nn.Linear(20, 3), Vectors(20), 3),
     "convolutions": lambda: Model(_convolutions(), Images(32), 4),
+    "wide convolutions": lambda: Model(_wide_convolutions(), Images(18), 4),
     "attention": lambda: Model(_Attention(), Text(8), 30),
     "LSTM": lambda: Model(_Recurrent(nn.LSTM), Text(5), 30),
     "GRU": lambda: Model(_Recurrent(nn.GRU), Text(5), 30),

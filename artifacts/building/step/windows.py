@@ -1,0 +1,41 @@
+"""Extract the windows that a kernel covers, with operators that all backends of onnxruntime have."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import prod
+
+import torch
+from torch import Tensor
+from torch.nn.functional import pad
+
+
+def extract_windows(
+    images: Tensor,
+    kernel: Sequence[int],
+    stride: Sequence[int],
+    padding: Sequence[int],
+    dilation: Sequence[int],
+    positions: Sequence[int],
+    pad_value: float = 0.0,
+) -> Tensor:
+    """Return the values under a kernel at each of its positions.
+
+    For images [a, ..., b], the result is [a, values of the kernel, positions, b]. `positions` contains the number of
+    positions along each axis between a and b.
+    """
+    ends = [(count - 1) * step + gap * (size - 1) + 1
+            for count, step, gap, size in zip(positions, stride, dilation, kernel, strict=True)]  # fmt: skip
+    after = [max(0, end - edge - extent) for end, edge, extent in zip(ends, padding, images.shape[1:-1], strict=True)]
+    if any(padding) or any(after):
+        # pad takes the widths of the last axis first.
+        widths = zip(reversed(padding), reversed(after), strict=True)
+        images = pad(images, [0, 0, *(width for pair in widths for width in pair)], value=pad_value)
+    # Compute for each value of each window its index in the flattened image, one axis after the other.
+    index = torch.zeros(1, 1, dtype=torch.int64)
+    for size, step, gap, count, extent in zip(kernel, stride, dilation, positions, images.shape[1:-1], strict=True):
+        along_axis = torch.arange(size).unsqueeze(1) * gap + torch.arange(count) * step
+        index = index[:, None, :, None] * extent + along_axis.unsqueeze(1)
+        index = index.flatten(0, 1).flatten(1)
+    windows = images.flatten(1, -2).index_select(1, index.flatten())
+    return windows.reshape(images.shape[0], prod(kernel), prod(positions), images.shape[-1])

@@ -1,0 +1,93 @@
+"""Compute both gradients of a convolution with a fraction of the multiplications, by Winograd's minimal filtering.
+
+A convolution multiplies polynomials. Their values at six points determine the product, so a tile of 4 x 4 pixels and a
+kernel of 3 x 3 take 36 multiplications instead of 144 (Lavin and Gray 2016, arXiv 1509.09308).
+
+The forward pass stays a plain convolution. Rounding errors there would turn the exact zeros before a ReLU into small
+numbers of either sign, and so change which gradients pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import product
+from math import prod
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from torch import Tensor
+from torch.nn.functional import pad
+
+from fedbus.artifacts.building.step.windows import extract_windows
+
+_POINTS = (0.0, 0.5**0.5, -(0.5**0.5), 2**0.5, -(2**0.5))
+"""The points beside infinity. Their powers stay near 1, which keeps the rounding errors small, also in float16."""
+_WINDOW = len(_POINTS) + 1
+_FEWEST_CHANNELS, _FEWEST_PIXELS = 16, 7
+"""With fewer channels, or fewer pixels along an axis, the transformations take longer than they save."""
+
+
+def saves_time(images: Tensor, weight: Tensor) -> bool:
+    """Return whether `gradients` is faster for a convolution without stride, dilation and groups."""
+    return (
+        tuple(weight.shape[2:]) in ((3, 3), (5, 5))
+        and min(weight.shape[:2]) >= _FEWEST_CHANNELS
+        and min(images.shape[2:]) >= _FEWEST_PIXELS
+    )
+
+
+def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequence[int]) -> tuple[Tensor, Tensor]:
+    """Return the gradients of images [n, channels, height, width] and weight, from that of the convolution's result."""
+    outputs, channels, size, _ = weight.shape
+    side, points = _WINDOW + 1 - size, _WINDOW**2
+    tiles = [-(-extent // side) for extent in gradient.shape[2:]]
+
+    def windows(values: Tensor, extent: int, edges: Sequence[int]) -> Tensor:
+        """Return a window for each tile of the results, [pixels of a window, tiles * n * channels]."""
+        # With the pixels as first axis, a window consists of long contiguous blocks.
+        pixels = values.reshape(-1, values.shape[2:].numel()).T.reshape(1, *values.shape[2:], -1)
+        return extract_windows(pixels, (extent, extent), (side, side), edges, (1, 1), tiles).reshape(extent**2, -1)
+
+    tile_values, kernel_values = _on_both_axes(_powers(side)), _on_both_axes(_powers(size))
+    interpolation = _on_both_axes(np.linalg.inv(_powers(_WINDOW)))
+    results = (tile_values @ windows(gradient, side, (0, 0))).reshape(points, -1, outputs)
+
+    inputs = windows(images, _WINDOW, padding).reshape(points, -1, channels).transpose(1, 2).reshape(points, -1)
+    products = torch.bmm((interpolation.T @ inputs).reshape(points, channels, -1), results)
+    weight_gradient = (kernel_values.T @ products.reshape(points, -1)).reshape(size**2, channels, outputs)
+
+    kernels = (kernel_values @ weight.reshape(-1, size**2).T).reshape(points, outputs, channels)
+    in_windows = pad(interpolation, (0, 0, 0, 1)) @ torch.bmm(results, kernels).reshape(points, -1)
+    in_windows = in_windows.reshape((points + 1) * prod(tiles), -1)
+    first, *others = (in_windows.index_select(0, rows) for rows in _overlaps(images.shape[2:], padding, tiles, side))
+    return sum(others, first).T.reshape(images.shape), weight_gradient.permute(2, 1, 0).reshape(weight.shape)
+
+
+def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[int], side: int) -> Iterator[Tensor]:
+    """Yield for each pixel of an image its place in one of the windows that overlap there, int64 [pixels].
+
+    A place is an index into [pixels of a window + 1, tiles]. The last of these rows is for a window that is not there.
+    """
+    nowhere = _WINDOW**2 * prod(tiles)
+
+    def along(axis: int) -> Iterator[Tensor]:
+        pixels = np.arange(extents[axis]) + padding[axis]
+        for back in range(-(-_WINDOW // side)):
+            tile = pixels // side - back
+            within = pixels - tile * side
+            places = within * prod(tiles) + tile if axis else (within * _WINDOW * tiles[0] + tile) * tiles[1]
+            exists = (tile >= 0) & (tile < tiles[axis]) & (within < _WINDOW)
+            yield torch.tensor(np.where(exists, places, nowhere).tolist())
+
+    for rows, columns in product(along(0), along(1)):
+        yield (rows[:, None] + columns).clamp(max=nowhere).flatten()
+
+
+def _powers(count: int) -> NDArray[np.float64]:
+    """Return the matrix [points, count] that evaluates a polynomial with so many coefficients at the points."""
+    return np.vstack([np.vander(_POINTS, count, increasing=True), np.eye(count)[-1]])
+
+
+def _on_both_axes(matrix: NDArray[np.float64]) -> Tensor:
+    return torch.tensor(np.kron(matrix, matrix).tolist())
