@@ -1,8 +1,9 @@
 """Turn the training step of one user into a step for many users at once, as ``vmap`` does in JAX and torch.
 
-A value that belongs to a user gets a further first axis, that of the users. Each type of ONNX operator has a rule for
-this. The users share all other values, such as frozen weights, so that one matrix product serves all of them. Small
-models gain most: their steps consist of many operators that each take only microseconds.
+A value that belongs to a user gets a further first axis, that of the users. Most types of ONNX operators have a rule
+for this, and the others run in a loop over the users. The users share all other values, such as frozen weights, so that
+one matrix product serves all of them. Small models gain most: their steps consist of many operators that each take only
+microseconds.
 """
 
 from __future__ import annotations
@@ -62,8 +63,7 @@ def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> Step:
     """Return a training step for batches of this size: for any number of users, or a faster one for one user.
 
     Raises:
-        NotBatchableError: an operator cannot work for several users at once, or the shape of a value depends on more
-            than the batch size.
+        NotBatchableError: the shape of a value depends on more than the batch size, or the model has a loop.
     """
     available = {output.name for output in step.graph.output}
     outputs = [name for name in (LOSS, NEW_PARAMETERS, NEW_STATE) if name in available]
@@ -81,7 +81,7 @@ def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Colle
     """Return a graph for many users. The `user_inputs` and all outputs get a first axis for the users.
 
     Raises:
-        NotBatchableError: an operator cannot work for several users at once.
+        NotBatchableError: an operator takes a shape that is computed.
     """
     builder = GraphBuilder(graph.weights, graph.opset)
     users = builder.add("Shape", [min(user_inputs)], {"start": 0, "end": 1}) if user_inputs else ""
@@ -99,12 +99,7 @@ def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Colle
         shapes = tuple(graph.shapes.get(name, ()) for name in node.output)
         call = Call(builder, node, inputs, shapes, users)
         is_per_user = any(value.is_per_user for value in call.given)
-        if is_per_user:
-            if node.kind not in RULES:
-                raise NotBatchableError(f"the operator {node.kind} cannot work for several users at once")
-            names = RULES[node.kind](call)
-        else:
-            names = _unchanged(call)
+        names = (RULES.get(node.kind, _user_by_user) if is_per_user else _unchanged)(call)
         for name, new, shape in zip(node.output, names, shapes, strict=False):
             values[name] = Value(new, shape, is_per_user)
     given = {name: (("users",) if name in user_inputs else ()) + graph.shapes[name] for name in graph.inputs}
@@ -199,6 +194,13 @@ def _unchanged(call: Call) -> list[str]:
     return call.emit([value.name if value else "" for value in call.inputs])
 
 
+def _user_by_user(call: Call) -> list[str]:
+    """Run the operator in a loop over the users, inside the graph."""
+    own = list(dict.fromkeys(value.name for value in call.given if value.is_per_user))
+    inputs = [value.name if value else "" for value in call.inputs]
+    return list(call.builder.add_loop(replace(call.node, input=tuple(inputs)), own))
+
+
 def _elementwise(call: Call) -> list[str]:
     return call.emit([call.aligned(value, len(call.shapes[0])) for value in call.given])
 
@@ -267,7 +269,7 @@ def _gather(call: Call) -> list[str]:
     if not indices.is_per_user:
         return call.emit([data.name, indices.name], axis=axis + 1)
     if axis:
-        raise NotBatchableError("Gather along a later axis takes indices that differ between users")
+        return _user_by_user(call)
     if not data.is_per_user:
         return call.emit([data.name, indices.name])
     places = call.reshaped(indices.name, (*indices.shape, 1))
@@ -334,7 +336,7 @@ def _of_images(call: Call) -> list[str]:
     images, *shared = call.given
     if any(value.is_per_user for value in shared):
         # Copying the windows for a matrix product with each user's kernels takes longer than one user after the other.
-        raise NotBatchableError(f"{call.node.kind} takes weights that differ between users")
+        return _user_by_user(call)
     batch = call.builder.reshape(images.name, (-1, *images.shape[1:]))
     results = call.emit([batch, *(value.name for value in shared)])
     return [call.reshaped(name, shape) for name, shape in zip(results, call.shapes, strict=True)]

@@ -84,7 +84,7 @@ class ManyUsersEngine:
     def most_users(self, batch: int) -> int:
         """Return how many users can be trained at once, with batches of this size. At least 1.
 
-        It is 1 if the model is large, or if it has an operator that cannot work for several users at once.
+        It is 1 if the model is large, or if it has a recurrent layer.
         """
         vectors = 2 + self._single.spec.state
         each = self._manifest.memory.step_per_image * batch + 4 * vectors * self._manifest.trainable_count
@@ -99,7 +99,8 @@ class ManyUsersEngine:
         """
         self._single.begin(base, learning_rate)
         self._steps = np.zeros(users, np.int64)
-        self._parameters = [np.tile(base, (users, 1))]
+        # The steps of a single user replace the tensors, and never write into them.
+        self._parameters = [base[None] if users == 1 else np.tile(base, (users, 1))]
         state = self._single.task_feeds().get(STATE)
         self._state = None if state is None else np.zeros((users, *state.shape), np.float32)
 
@@ -199,7 +200,8 @@ class ManyUsersEngine:
     def _divide(self, sizes: Sequence[int]) -> None:
         """Divide the parameters into tensors of these sizes, unless they are divided already."""
         if len(self._parameters) != len(sizes):
-            parts = np.split(self.parameters(), np.cumsum(sizes)[:-1], axis=1)
+            whole = self._parameters[0] if len(self._parameters) == 1 else self.parameters()
+            parts = np.split(whole, np.cumsum(sizes)[:-1], axis=1)
             self._parameters = [np.ascontiguousarray(part) for part in parts]
 
     def _session_size(self, features: Floats, labels: NDArray[np.int64]) -> int:

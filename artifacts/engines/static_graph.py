@@ -180,6 +180,7 @@ class GraphBuilder:
         self._constants: dict[str, Array] = {}
         self._known: dict[Any, tuple[str, ...]] = {}
         self._reshaped: dict[str, str] = {}
+        self._in_loops: set[str] = set()
 
     def constant(self, value: Array) -> str:
         """Return the name of a constant."""
@@ -207,6 +208,19 @@ class GraphBuilder:
             self._known[key] = names
         return self._known[key]
 
+    def add_loop(self, node: Node, scanned: Sequence[str]) -> tuple[str, ...]:
+        """Run a node for each index of the first axis of the inputs `scanned`. Return its stacked outputs."""
+        inner = {name: f"{name}_in_{len(self._nodes)}" for name in (*scanned, *node.output)}
+        inputs, outputs = ([inner.get(name, name) for name in names] for names in (node.input, node.output))
+        body = helper.make_graph(
+            [helper.make_node(node.kind, inputs, outputs, **node.attributes)],
+            "loop",
+            [helper.make_empty_tensor_value_info(inner[name]) for name in scanned],
+            [helper.make_empty_tensor_value_info(name) for name in outputs],
+        )
+        self._in_loops.update(inputs)
+        return self.add_all("Scan", scanned, {"body": body, "num_scan_inputs": len(scanned)}, len(outputs))
+
     def reshape(self, name: str, shape: Sequence[int]) -> str:
         """Return a value with another shape. At most one extent is -1, which stands for the remaining one."""
         source = self._reshaped.get(name, name)
@@ -222,7 +236,7 @@ class GraphBuilder:
             outputs: the names of the model's outputs, with the values that they return.
         """
         nodes = [*self._nodes, *(helper.make_node("Identity", [value], [name]) for name, value in outputs.items())]
-        used = {name for node in nodes for name in node.input}
+        used = {name for node in nodes for name in node.input} | self._in_loops
         constants = [numpy_helper.from_array(value, name) for name, value in self._constants.items() if name in used]
         weights = [tensor for name, tensor in self._weights.items() if name in used]
         given = [helper.make_tensor_value_info(name, TensorProto.FLOAT, shape) for name, shape in inputs.items()]

@@ -10,7 +10,7 @@ from onnx import parser
 
 from fedbus.artifacts.engines.batching import batch_users
 from fedbus.artifacts.engines.sessions import InferenceSession
-from fedbus.artifacts.engines.static_graph import NotBatchableError, with_batch_size
+from fedbus.artifacts.engines.static_graph import with_batch_size
 
 USERS = 3
 OPERATORS = {
@@ -39,6 +39,14 @@ OPERATORS = {
     "Gemm with shared weights": "y = Gemm <transB = 1, alpha = 0.5> (m, r, h)",
     "Gemm with the users' weights": "y = Gemm <transA = 1, beta = 2.0> (m, m, b)",
     "a convolution with shared weights": "y = Conv(p, f)",
+    "a convolution with the users' weights": "y = Conv(p, p, w)",
+    "shared images and the users' weights": "y = ConvTranspose(q, p)",
+    "columns that differ between users": "i = Cast <to = 7> (w)  y = Gather <axis = 1> (a, i)",
+    "rows that are added to a table of zeros": """
+        c = Cast <to = 7> (w)  n = Constant <value_ints = [2, 1]> ()  i = Reshape(c, n)
+        e = Shape(a)  z = ConstantOfShape(e)  y = ScatterND <reduction = "add"> (z, i, a)""",
+    "an operator without a rule": "y = Det(m)",
+    "an operator without a rule, with two results": "k = Constant <value_ints = [2]> ()  y, i = TopK(a, k)",
     "pooling": "y = MaxPool <kernel_shape = [2, 2], strides = [2, 2]> (p)",
     "a split": "y, z = Split <axis = 1, num_outputs = 2> (a)",
 }
@@ -46,7 +54,7 @@ OPERATORS = {
 shared."""
 SHAPES = {
     "a": (2, 3, 4), "b": (4,), "m": (4, 4), "p": (2, 3, 4, 4), "w": (2,),
-    "s": (2, 3, 4), "v": (4,), "r": (5, 4), "h": (5,), "f": (2, 3, 2, 2),
+    "s": (2, 3, 4), "v": (4,), "r": (5, 4), "h": (5,), "f": (2, 3, 2, 2), "q": (1, 2, 3, 3),
 }  # fmt: skip
 OWN = ("a", "b", "m", "p", "w")
 
@@ -78,9 +86,3 @@ def test_an_operator_for_many_users_equals_that_for_each_user(operators: str) ->
     for user in range(USERS):
         alone = results(model, {name: value[user] if name in OWN else value for name, value in feeds.items()})
         np.testing.assert_allclose(together[user], alone, rtol=1e-5, atol=1e-6)
-
-
-@pytest.mark.parametrize("operators", ["y = Conv(p, p)", "y = Det(m)"], ids=["own kernels", "unknown operator"])
-def test_an_operator_without_a_rule_is_reported(operators: str) -> None:
-    with pytest.raises(NotBatchableError, match=r"several users|differ between users"):
-        batch_users(with_batch_size(model_of(operators), 1, ["y"]), OWN, ["y"])

@@ -27,6 +27,7 @@ from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, lo
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model
 from fedbus.bus.schemas.values import Ref
+from tests.unit.artifacts.zoo import MODULES
 
 REF = Ref(name="sha256-" + "0" * 64, size=12, sha256="0" * 64)
 COUNTS = (10, 3, 8, 0, 6)
@@ -99,13 +100,31 @@ def test_users_trained_together_get_the_updates_and_metrics_of_users_trained_alo
     tasks = tasks_for(manifest, folder, batch_size)
     engine = StepEngine(manifest, files)
     expected = [run_task(task, kind, engine, lambda _: None, itertools.count().__next__) for task in tasks]
-    results = run_tasks(tasks, kind, ManyUsersEngine(manifest, files), itertools.count().__next__)
+    together = ManyUsersEngine(manifest, files)
+    assert together.most_users(4) >= len(tasks)
+    results = run_tasks(tasks, kind, together, itertools.count().__next__)
     assert any(result.metrics.trained_images for result in results)
     for result, alone in zip(results, expected, strict=True):
         assert np.linalg.norm(result.delta - alone.delta) <= 1e-5 * np.linalg.norm(alone.delta)
         assert result.metrics.losses == pytest.approx(alone.metrics.losses, rel=1e-4)
         left_out = {"losses", "loss_first", "loss_last", "predict_s", "train_s"}
         assert result.metrics.model_dump(exclude=left_out) == alone.metrics.model_dump(exclude=left_out)
+
+
+@pytest.mark.large
+def test_a_language_model_with_its_embeddings_is_trained_together(tmp_path: Path) -> None:
+    manifest = build_artifacts(MODULES["attention"](), BuildOptions("full", engines=(STEP,)), tmp_path, command="test")
+    files, base = artifact_paths(manifest, tmp_path), np.fromfile(tmp_path / manifest.files["trainable"].path, "<f4")
+    tokens = np.random.default_rng(2).integers(0, 30, (3, 4, 9))
+    inputs, targets = tokens[..., :-1].astype(np.float32), tokens[..., 1:]
+    together, alone = ManyUsersEngine(manifest, files), StepEngine(manifest, files)
+    assert together.most_users(4) >= 3
+    together.begin(base, 0.1, 3)
+    together.train_step(range(3), inputs, targets)
+    for user, parameters in enumerate(together.parameters()):
+        alone.begin(base, 0.1)
+        alone.train_step(inputs[user], targets[user])
+        assert np.linalg.norm(parameters - alone.parameters()) <= 1e-5 * np.linalg.norm(parameters - base)
 
 
 def test_users_are_trained_one_by_one_if_onnxruntime_rejects_the_faster_step(
