@@ -35,6 +35,7 @@ def built(model: Model, mode: str, folder: Path, *more: str) -> ArtifactManifest
     ],
 )
 def test_models_of_many_operators_train_as_in_torch(name: str, tmp_path: Path) -> None:
+    torch.manual_seed(0)
     build = built(MODULES[name](), "full", tmp_path, STEP_HALF).build
     assert build.max_update_error is not None
     assert build.max_update_error < EXACT
