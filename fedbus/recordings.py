@@ -46,21 +46,31 @@ class Recording:
 
     def report(self) -> Report:
         """Return the run's report."""
+        self._note_details(every_round=False)
         return report_of(self.view, self._details, self._recorded.events)
 
     def table(self, name: TableName) -> Any:
         """Return a table as a data frame of pandas or polars.
 
         Args:
-            name: ``rounds``, ``users`` (one row per task), ``clients``, or ``user_results`` (the accuracy for each user
-                before and after the run).
+            name: ``rounds``, ``users`` (one row per task), ``clients``, ``classes`` (precision, recall, F1 and
+                AUC for each round and class), or ``user_results`` (the accuracy for each user before and after).
 
         Raises:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.
             PackageMissingError: Neither pandas nor polars is installed.
             TableUnknownError: There is no table with this name.
         """
+        if name in ("rounds", "classes"):
+            self._note_details(every_round=name == "classes")
         return as_frame(table_of(self.view, name, lambda: user_results(self._recorded.events, self._details)))
+
+    def _note_details(self, *, every_round: bool) -> None:
+        """Give the view the results by class of all rounds, or of those whose events lack the means over them."""
+        for number, data in self.view.evaluations.items():
+            content = self._recorded.objects.get(data.details.sha256)
+            if content and number not in self.view.by_class and (every_round or data.updated.recall is None):
+                self.view.note_details(number, EvaluationDetails.model_validate_json(content))
 
     @property
     def _details(self) -> EvaluationDetails | None:

@@ -14,7 +14,7 @@ from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
-from fedbus.agents.tools.analysis.report.text import best_in_words, model_rows
+from fedbus.agents.tools.analysis.report.text import best_in_words, further_headings, model_rows
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
@@ -66,7 +66,15 @@ class Report(report.Report):
         if self.privacy is not None:
             caption = f"{caption}; {self.privacy.line}. {' '.join(self.privacy.notes)}"
         scores = metric_of(self.kind, is_protected=self.privacy is not None).headings(noun_for_examples(self.kind))
-        headings = ("model", *scores, "loss", "ε" if self.privacy else "trained", "updates", "seconds")
+        headings = (
+            "model",
+            *scores,
+            *further_headings(self),
+            "loss",
+            "ε" if self.privacy else "trained",
+            "updates",
+            "seconds",
+        )
         return as_html(TextTable(caption, headings, model_rows(self, "{:.1f}".format)))
 
 

@@ -17,7 +17,7 @@ from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_ru
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.report import read_details
-from fedbus.agents.tools.analysis.tables import TableName, as_frame, table_of
+from fedbus.agents.tools.analysis.tables import TableName, TableUnknownError, as_frame, table_of
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import parse_clients
 from fedbus.agents.tools.system.local_system import GatewayNotReadyError, running_system
@@ -230,6 +230,9 @@ class Run:
             PackageMissingError: Neither pandas nor polars is installed.
             TableUnknownError: There is no table with this name.
         """
+        if name == "classes":
+            hint = 'use (await run.report()).per_class, or (await run.record("run.jsonl.gz")).table("classes")'
+            raise TableUnknownError("the table of the classes needs the run's recording", hint=hint)
         return as_frame(table_of(self.view, name))
 
     async def record(self, path: str | os.PathLike[str]) -> Recording:

@@ -69,8 +69,8 @@ class Simulation:
         """Return a table as a data frame of pandas or polars.
 
         Args:
-            name: ``rounds``, ``users`` (one row per task), ``clients``, or ``user_results`` (the accuracy for each user
-                before and after the run).
+            name: ``rounds``, ``users`` (one row per task), ``clients``, ``classes`` (precision, recall, F1 and
+                AUC for each round and class), or ``user_results`` (the accuracy for each user before and after).
 
         Raises:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.

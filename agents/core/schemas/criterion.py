@@ -51,6 +51,11 @@ class Criterion(NamedTuple):
         return f"{name} of {self.class_name}" if self.class_name else f"mean {name}"
 
     @property
+    def field(self) -> str:
+        """The name of the field with its value, in scores and in reports."""
+        return "of_class" if self.class_name else self.measure
+
+    @property
     def is_more_better(self) -> bool:
         """Whether the better of two models has the higher value."""
         return self.measure != "loss"
@@ -60,9 +65,7 @@ class Criterion(NamedTuple):
 
         A score has the value for a class only if this is the criterion of the score's run.
         """
-        if self.class_name:
-            return score.of_class
-        value: float | None = score.value if self.measure == DEFAULT_CRITERION else getattr(score, self.measure)
+        value: float | None = score.value if self.measure == DEFAULT_CRITERION else getattr(score, self.field)
         return value
 
     def merit(self, score: Score) -> float:

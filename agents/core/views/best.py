@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves, Score
 
 CLEARLY_WORSE = 0.01
-"""Smallest difference in accuracy, a fraction of 1, that is worth a warning.
+"""Smallest difference in the criterion, a fraction of 1 or nats, that is worth a warning.
 
 The late rounds of a run that has converged usually differ by less, and any of them will do.
 """
@@ -48,17 +48,21 @@ class ScoredRound(NamedTuple):
         return self.halves.report.model_copy(update={"backdoor": self.score.backdoor})
 
 
+REPORT_HALF = "the half of the held-out examples that took no part in stopping"
+"""The examples that measure the result of a run with a stop rule, for the end of a sentence."""
+
+
 def name_of(round_number: int) -> str:
     """Return the name of a round for the middle of a sentence."""
     return "the base model" if round_number == 0 else f"round {round_number}"
 
 
-def choice_note(best: int, accuracy: Mapping[int, float]) -> str:
-    """Return the end of a sentence with the accuracy of the best round on all held-out examples.
+def choice_note(best: int, merits: Mapping[int, float]) -> str:
+    """Return the end of a sentence with the value of the best round on all held-out examples.
 
-    It explains why another round can have a higher one. ``accuracy`` has those of all models by round.
+    It explains why another round can have a better one. ``merits`` has ``Criterion.merit`` of all models by round.
     """
-    return ", chosen on half of them" if max(accuracy.values()) > accuracy[best] else ""
+    return ", chosen on half of them" if max(merits.values()) > merits[best] else ""
 
 
 def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
@@ -118,10 +122,7 @@ def best_json(best: ScoredRound | None) -> dict[str, int | float | bool | None]:
     }
 
 
-def is_clearly_worse(score: Score, best: Score) -> bool:
-    """Return whether a model with ``score`` deserves a warning, because the best one is clearly more accurate.
-
-    Both scores have to be on the same examples.
-    """
+def is_clearly_worse(score: Score, best: ScoredRound) -> bool:
+    """Return whether a model with ``score`` on all examples deserves a warning, because the best is clearly better."""
     # Scores are ratios of whole numbers of examples: without rounding, 0.71 - 0.70 is less than 0.01.
-    return round(best.accuracy - score.accuracy, 6) >= CLEARLY_WORSE
+    return round(best.criterion.merit(best.score) - best.criterion.merit(score), 6) >= CLEARLY_WORSE

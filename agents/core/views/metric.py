@@ -9,12 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.results import Score
-from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_KIND, NEXT_TOKEN, REGRESSION
+
+HIDDEN_GAP = 0.1
+"""An accuracy hides classes on which the model fails if it is at least this much above the mean recall."""
 
 
 class Metric(NamedTuple):
-    """A metric whose best value is 1.
+    """The name and the format of a metric.
 
     Attributes:
         name: its name in texts.
@@ -77,6 +81,36 @@ def list_heading(kinds: Iterable[str]) -> str:
 def metric_in(score: Score) -> Metric:
     """Return the metric whose value a score has, for readers that do not know the run's task type."""
     return metric_of(DEFAULT_KIND if score.mean_absolute_error is None else REGRESSION)
+
+
+def metric_by(criterion: Criterion) -> Metric:
+    """Return the name and the format of a criterion. For accuracy, which can stand for R², use ``metric_in``."""
+    return Metric(criterion.name, str(criterion), criterion.measure not in ("loss", "auc"))
+
+
+def criterion_text(criterion: Criterion, score: Score, *, is_named: bool = False) -> str:
+    """Return a text such as "recall of fraud 62.0%". Accuracy and R² have their name only if ``is_named``."""
+    if criterion.measure == DEFAULT_CRITERION:
+        return (metric_in(score).named if is_named else metric_in(score).text)(score.value)
+    value = criterion.value(score)
+    return f"{criterion.name} unknown" if value is None else metric_by(criterion).named(value)
+
+
+def means_text(model: object) -> str:
+    """Return a text such as "precision 81.0%, recall 62.5%, F1 68.1%, AUC 0.931" for a score or a model of a report."""
+    means = ((metric_by(Criterion(key)), name, getattr(model, key)) for key, name in CLASS_MEASURES.items())
+    return ", ".join(f"{name} {metric.text(value)}" for metric, name, value in means if value is not None)
+
+
+def further_criterion(criterion: Criterion, kind: str, accuracy: float, recall: float | None) -> Criterion | None:
+    """Return what to show beside a model's accuracy and loss, given its accuracy and its mean recall.
+
+    That is the run's criterion, or else the mean recall if the accuracy hides classes on which the model fails.
+    """
+    if criterion.measure in CLASS_MEASURES:
+        return criterion
+    is_hiding = kind != NEXT_TOKEN and recall is not None and accuracy - recall >= HIDDEN_GAP
+    return Criterion("recall") if is_hiding else None
 
 
 def error_text(error: float | None) -> str:

@@ -110,11 +110,13 @@ class RoundView:
         mismatched_images, trained_images, compared_images: sums over the updates that count.
         agreeing_images: those of ``compared_images`` whose prediction is their label.
         hostile: the hostile users of the run.
+        has_predictions: false in a simulation that does not predict the users' examples.
         checked_at, summed_at: when each helper of a protected run checked the seals, and sent its sum of masks.
     """
 
     rules: RoundState
     hostile: frozenset[str] = frozenset()
+    has_predictions: bool = True
     started_at: datetime | None = None
     planned_at: datetime | None = None
     extended_at: list[datetime] = field(default_factory=list)
@@ -279,7 +281,9 @@ class RoundView:
         task.client, task.sequence, task.submitted_at = data.client, stored.sequence, stored.time
         _copy_metrics(task, data.metrics)
         task.norm, task.times, task.staleness = data.norm, data.times, self.number - data.round
-        is_comparable = not (self.is_masked or data.metrics.own_examples or task.staleness or data.user in self.hostile)
+        is_comparable = self.has_predictions and not (
+            self.is_masked or data.metrics.own_examples or task.staleness or data.user in self.hostile
+        )
         task.compared_images = data.metrics.examples if is_comparable else 0
         if rejection is None:
             since_last = seconds_between(self.counted_at or self.planned_at, stored.time) or 0.0

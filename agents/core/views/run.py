@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.engine_kinds import EngineKind
@@ -28,6 +29,8 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
+from fedbus.agents.core.views.classes import ClassResults
+from fedbus.agents.core.views.cost import RunCost
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.status import RunPhase
 from fedbus.artifacts.task_type_names import REGRESSION
@@ -91,6 +94,8 @@ class RunView(RunPhase):
         clients: the clients by name, in the order in which they were first seen.
         latest: round and user of the latest updates, newest first.
         helper_keys: the public key of each helper that has joined a protected run.
+        cost: the bytes and seconds of the rounds.
+        by_class: the results by class of the rounds whose details were given to ``note_details``.
     """
 
     run: str
@@ -106,6 +111,8 @@ class RunView(RunPhase):
     clients: dict[str, ClientView] = field(default_factory=dict)
     latest: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=LATEST))
     helper_keys: dict[str, str] = field(default_factory=dict)
+    cost: RunCost = field(default_factory=RunCost)
+    by_class: dict[int, ClassResults] = field(default_factory=dict)
     _router: RoundRouter | None = field(default=None, repr=False)
     _hostile: frozenset[str] = frozenset()
 
@@ -130,36 +137,61 @@ class RunView(RunPhase):
         return self.started.config.criterion if self.started else Criterion()
 
     @property
+    def has_predictions(self) -> bool:
+        """Whether the users' examples are predicted before the training. A simulation can skip that."""
+        return self.started is None or self.started.simulated is None or self.started.simulated.has_predictions
+
+    @property
     def absent_helpers(self) -> tuple[str, ...]:
         """The helpers that have not joined. A protected run plans no round without them."""
         protection = self.started.config.protection if self.started else None
         return tuple(name for name in protection.helpers if name not in self.helper_keys) if protection else ()
 
     @property
+    def evaluations(self) -> dict[int, ModelEvaluated]:
+        """The evaluations by round, in ascending order. The base model counts as round 0."""
+        rounds = ((number, round_.evaluation) for number, round_ in sorted(self.rounds.items()))
+        return {number: data for number, data in ((0, self.base_evaluation), *rounds) if data is not None}
+
+    @property
     def newest_evaluation(self) -> ModelEvaluated | None:
         """The evaluation of the last evaluated round. The base model counts as round 0."""
-        evaluations = [round_.evaluation for _, round_ in sorted(self.rounds.items()) if round_.evaluation is not None]
-        return evaluations[-1] if evaluations else self.base_evaluation
+        return next(reversed(self.evaluations.values()), None)
+
+    @property
+    def scored(self) -> dict[int, ScoredRound]:
+        """The scores of each evaluated model by round, in ascending order. The base model counts as round 0."""
+        base = {0: ScoredRound(0, self.base, self.base_halves, self.criterion)} if self.base is not None else {}
+        return base | {number: rounds_in(data)[1] for number, data in self.evaluations.items() if number}
 
     @property
     def best(self) -> ScoredRound | None:
         """The round with the best model so far. The base model counts as round 0. See ``best_round``."""
-        base = [ScoredRound(0, self.base, self.base_halves, self.criterion)] if self.base is not None else []
-        rounds = (rounds_in(round_.evaluation)[1] for round_ in self.rounds.values() if round_.evaluation)
-        return best_round([*base, *rounds])
+        return best_round(self.scored.values())
 
     @property
     def held_out_accuracy(self) -> dict[int, float]:
         """The accuracy or R² of each evaluated model on the held-out examples, by round."""
-        base = {0: self.base.value} if self.base is not None else {}
-        evaluated = sorted((number, round_.evaluation) for number, round_ in self.rounds.items() if round_.evaluation)
-        return base | {number: evaluation.updated.value for number, evaluation in evaluated}
+        return {number: scored.score.value for number, scored in self.scored.items()}
+
+    @property
+    def merits(self) -> dict[int, float]:
+        """``Criterion.merit`` of each evaluated model on all held-out examples, by round."""
+        return {number: scored.criterion.merit(scored.score) for number, scored in self.scored.items()}
 
     @property
     def best_before_newest(self) -> ScoredRound | None:
-        """The best round if its accuracy is higher than that of the last evaluated one, else None."""
-        best, accuracy = self.best, self.held_out_accuracy
-        return best if best is not None and best.score.value > accuracy[max(accuracy)] else None
+        """The best round if it is better than the last evaluated one on all held-out examples, else None."""
+        best, merits = self.best, self.merits
+        return best if best is not None and merits[best.round] > merits[max(merits)] else None
+
+    @property
+    def independent_result(self) -> ScoredRound | None:
+        """The last evaluated round of a run with a stop rule, whose result is its score on the report half."""
+        if self.started is None or not self.started.config.has_stop_rule:
+            return None
+        newest = next(reversed(self.scored.values()), None)
+        return newest if newest and newest.halves else None
 
     @property
     def own_accuracy(self) -> dict[int, float]:
@@ -182,6 +214,7 @@ class RunView(RunPhase):
         if self.finished is None:
             self.last_at = stored.time
         self._follow(stored)
+        self.cost.fold(data, stored.time)
         match data:
             case RunStarted():
                 self.started = data
@@ -200,6 +233,13 @@ class RunView(RunPhase):
         round_ = self.rounds.get(progress.round)
         if progress.run == self.run and self.finished is None and round_ is not None and round_.note(progress):
             self._client(progress.client).progress = progress
+
+    def note_details(self, number: int, details: EvaluationDetails) -> None:
+        """Keep the results by class of a round's model and of the base model. A quantity has no classes."""
+        if self.started is not None and self.started.config.kind != REGRESSION:
+            if 0 not in self.by_class:
+                self.by_class[0] = ClassResults.of(details.classes, details.base)
+            self.by_class[number] = ClassResults.of(self.by_class[0].names, details.updated)
 
     def _accepts(self, data: Payload) -> bool:
         if data.run != self.run:
@@ -283,5 +323,5 @@ class RunView(RunPhase):
     def _round(self, number: int) -> RoundView:
         assert self.started is not None
         if number not in self.rounds:
-            self.rounds[number] = RoundView(round_state(self.started, number), self._hostile)
+            self.rounds[number] = RoundView(round_state(self.started, number), self._hostile, self.has_predictions)
         return self.rounds[number]

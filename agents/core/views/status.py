@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
 )
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with
+from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with, rounds_in
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.envelope import Stored
 
@@ -77,6 +77,7 @@ class RunSummary(RunPhase):
         kind: the task type.
         evaluated: the newest round with an evaluated model; round 0 is the base model.
         score, base: the scores of that model and of the base model; None until a model was evaluated.
+        has_stop_rule: whether the run can stop early. The scores are then those on the report half.
     """
 
     sequence: int = 0
@@ -85,6 +86,7 @@ class RunSummary(RunPhase):
     evaluated: int = 0
     score: Score | None = None
     base: Score | None = None
+    has_stop_rule: bool = False
     _contenders: Contenders = ()
 
     def fold(self, stored: Stored) -> None:
@@ -92,10 +94,12 @@ class RunSummary(RunPhase):
         match data := stored.event.data:
             case RunStarted() if self.started_at is None:
                 self.sequence, self.rounds, self.kind = stored.sequence, data.config.rounds, data.config.kind
+                self.has_stop_rule = data.config.has_stop_rule
             case ModelEvaluated():
                 self._contenders = contenders_with(data, self._contenders)
                 if data.round >= self.evaluated:
-                    self.evaluated, self.score, self.base = data.round, data.updated, data.base
+                    self.evaluated = data.round
+                    self.base, self.score = (it.reported if self.has_stop_rule else it.score for it in rounds_in(data))
         self._follow(stored)
 
     @property

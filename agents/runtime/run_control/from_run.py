@@ -19,12 +19,12 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.results import ForkedFrom, Score
+from fedbus.agents.core.schemas.results import ForkedFrom
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import Settings, flat
-from fedbus.agents.core.views.best import name_of
-from fedbus.agents.core.views.metric import metric_in
+from fedbus.agents.core.views.best import ScoredRound, name_of
+from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS
 from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, config_names, objects_of, run_of_choices
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far, find_models
@@ -42,19 +42,19 @@ class Successor:
     """A new run that starts from the model of round ``round`` of ``run``.
 
     Attributes:
-        score: score of that model, or ``None`` if it was not evaluated.
+        scored: that model's round with its score, or ``None`` if it was not evaluated.
         warning: a sentence if no round was chosen and the newest model is clearly worse than the best, else empty.
         file: settings of the new run, and the sources of its data and model.
     """
 
     run: str
     round: int
-    score: Score | None
+    scored: ScoredRound | None
     warning: str
     file: RunFile
 
     def __str__(self) -> str:
-        score = "" if self.score is None else f" ({metric_in(self.score).named(self.score.value)})"
+        score = f" ({criterion_text(it.criterion, it.score, is_named=True)})" if (it := self.scored) else ""
         model = name_of(0) if self.round == 0 else f"the model of {name_of(self.round)}"
         return f"{model} of {self.run}{score}"
 
@@ -77,7 +77,6 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     run_models = await find_models(bus, started)
     number = run_models.pick(choice)
     model, scored = run_models.models[number], run_models.scores.get(number)
-    score = scored.score if scored else None
     has_data = "data" in changes.get("sources", {})
     _check_changes(started, changes, has_data=has_data)
     if not has_data:
@@ -87,7 +86,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
         await check_held_back(bus, started, model, file.config)
     if has_data and isinstance(file.sources, RunSources):
         file = replace(file, sources=DataForModel(file.sources, started.artifacts, model, started.dataset))
-    return Successor(started.run, number, score, run_models.warning(number) if choice is None else "", file)
+    return Successor(started.run, number, scored, run_models.warning(number) if choice is None else "", file)
 
 
 async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config: RunConfig) -> None:

@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Literal
 
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished, RunStarted
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
-from fedbus.agents.core.views.metric import metric_in
+from fedbus.agents.core.views.metric import criterion_text, metric_in
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.envelope import Stored
@@ -143,13 +144,15 @@ class RunModels:
         scored, best = self.scores.get(number), self.best
         if scored is None or best is None:
             return ""
-        if not is_clearly_worse(scored.score, best.score):
+        if not is_clearly_worse(scored.score, best):
             return ""
-        metric = metric_in(scored.score)
-        return (
-            f"{name_of(number)} has an {metric.name} of {metric.text(scored.score.value)}, and {best.name} "
-            f"{metric.text(best.score.value)}: --round best selects that one"
-        )
+        if best.criterion == Criterion():
+            metric = metric_in(scored.score)
+            own = f"an {metric.name} of {metric.text(scored.score.value)}"
+        else:
+            own = criterion_text(best.criterion, scored.score)
+        better = criterion_text(best.criterion, best.score)
+        return f"{name_of(number)} has {own}, and {best.name} {better}: --round best selects that one"
 
 
 async def find_models(bus: EventBus, started: RunStarted) -> RunModels:

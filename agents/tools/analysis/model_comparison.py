@@ -8,6 +8,7 @@ from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
+from pydantic import Field
 from safetensors.numpy import load_file
 
 from fedbus.agents.core.learning.interfaces import Tensor
@@ -41,11 +42,12 @@ class ComparisonError(FedbusError):
 
 
 class ModelResult(Frozen):
-    """Metrics of one model."""
+    """Metrics of one model. ``measures`` has precision, recall, F1 and AUC of each class, unless it is a quantity."""
 
     name: str
     score: Score
     by_class: ClassScores
+    measures: dict[str, tuple[float | None, ...]] = Field(default_factory=dict)
 
 
 class Comparison(Frozen):
@@ -103,7 +105,12 @@ def compare(
     a, b = first == labels, second == labels
     scores = [task_type.scores(output, labels) for output in outputs]
     results = [
-        ModelResult(name=name, score=score.score, by_class=score.by_class)
+        ModelResult(
+            name=name,
+            score=score.score,
+            by_class=score.by_class,
+            measures={} if score.fit else score.by_class.measures._asdict(),
+        )
         for name, score in zip(names, scores, strict=True)
     ]
     return Comparison(

@@ -1,4 +1,4 @@
-"""Convert a run into tables of its rounds, tasks, clients and results for each user: rows, data frames or CSV."""
+"""Convert a run into tables of its rounds, tasks, clients, classes and users' results: rows, data frames or CSV."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from datetime import datetime
 from types import NoneType
 from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.views.metric import ACCURACY, metric_of
 from fedbus.agents.core.views.round import TaskView
 from fedbus.agents.core.views.run import RunView
@@ -19,9 +20,9 @@ from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import PackageMissingError, install_command, package
 
-TableName = Literal["rounds", "users", "clients", "user_results"]
-TABLES: tuple[TableName, ...] = ("rounds", "users", "clients")
-"""The tables that follow from the view of a run alone."""
+TableName = Literal["rounds", "users", "clients", "classes", "user_results"]
+TABLES: tuple[TableName, ...] = ("rounds", "users", "clients", "classes")
+"""The tables that follow from the view of a run. ``classes`` has the rounds whose details the view has noted."""
 _PROTECTED_ONLY = {
     "epsilon": "epsilon",
     "clip_norm": "clip_norm",
@@ -35,7 +36,10 @@ _PLAIN_ONLY = ("images", "mismatched_images", "trained_images", "predict_s", "tr
 
 
 class TableUnknownError(FedbusError):
-    """A run has the tables `rounds`, `users` and `clients`. Recordings and simulations also have `user_results`."""
+    """A run has the tables `rounds`, `users` and `clients`.
+
+    Recordings and simulations also have `classes` and `user_results`.
+    """
 
     code = "table_unknown"
 
@@ -51,8 +55,11 @@ class RoundRow(NamedTuple):
     with a backdoor have ``backdoor``, the fraction of images with its patch that the model takes for the target class.
 
     Protected runs have no numbers of examples. They have ``epsilon`` so far, if they add noise, and the round's
-    ``clip_norm``. The last three fields are noisy means over the users, if their noise is small: the fraction of the
+    ``clip_norm``. The fields ``noisy_…`` are noisy means over the users, if their noise is small: the fraction of the
     updates within ``clip_norm``, the accuracy on own examples before training, and the last loss of the training.
+
+    ``precision``, ``recall``, ``f1`` and ``auc`` are unweighted means over the classes. ``of_class`` is the value of a
+    criterion that names a class. The megabytes are those of all users together, as ``views/cost.py`` counts them.
     """
 
     round: int
@@ -75,6 +82,25 @@ class RoundRow(NamedTuple):
     noisy_unclipped: float | None = None
     noisy_accuracy: float | None = None
     noisy_loss: float | None = None
+    precision: float | None = None
+    recall: float | None = None
+    f1: float | None = None
+    auc: float | None = None
+    of_class: float | None = None
+    megabytes_up: float | None = None
+    megabytes_down: float | None = None
+
+
+class ClassRow(NamedTuple):
+    """The results of one round's model for one class, on all its held-out examples. Round 0 is the base model."""
+
+    round: int
+    name: str
+    examples: int
+    precision: float | None
+    recall: float | None
+    f1: float | None
+    auc: float | None
 
 
 class UserRow(NamedTuple):
@@ -90,7 +116,7 @@ class UserRow(NamedTuple):
     state: str
     client: str
     images: int
-    mismatched_images: int
+    mismatched_images: int | None
     trained_images: int
     predict_s: float
     train_s: float
@@ -129,28 +155,42 @@ def round_rows(view: RunView) -> list[RoundRow]:
     Raises:
         NoSuchRunError: the run has not started.
     """
-    own, rows = view.own_accuracy, []
-    for row in build_report(view, None).rounds:
+    own, report, rows = view.own_accuracy, build_report(view, None), []
+    for row in report.rounds:
         values = {name: value for name, value in row if name in RoundRow._fields}
         if row.privacy is not None:
             values |= {name: getattr(row.privacy, field) for name, field in _PROTECTED_ONLY.items()}
-        if row.mean_absolute_error is not None:
-            # A quantity has no right predictions.
+        if row.mean_absolute_error is not None or not view.has_predictions:
+            # Such a run has no right predictions to count.
             values["noisy_accuracy"] = None
         rows.append(RoundRow(**values, own_accuracy_before=own.get(row.round - 1)))
-    if view.base is None or view.started is None:
+    if (base := report.base) is None or view.started is None:
         return rows
-    model, base = view.started.base_model.sha256, view.base
-    scores = (base.mean_absolute_error, base.backdoor)
-    return [RoundRow(0, base.value, base.loss, 0, 0, 0, 0, 0, None, None, model, None, *scores), *rows]
+    model, mismatched = view.started.base_model.sha256, 0 if view.has_predictions else None
+    scores = base.model_dump(exclude={"accuracy", "loss", "negative_r2"}) | {"megabytes_up": 0.0, "megabytes_down": 0.0}
+    return [RoundRow(0, base.value, base.loss, mismatched, 0, 0, 0, 0, None, None, model, None, **scores), *rows]
+
+
+def class_rows(view: RunView, rounds: Iterable[int]) -> list[ClassRow]:
+    """Return a row for each of these rounds whose details the view has noted, and each class with held-out examples."""
+    return [
+        ClassRow(number, name, examples, **results.values(at))
+        for number in rounds
+        if (results := view.by_class.get(number)) is not None
+        for at, (name, examples) in enumerate(zip(results.names, results.examples, strict=True))
+        if examples
+    ]
 
 
 def user_rows(view: RunView) -> list[UserRow]:
     """Return a row for each task, sorted by round and then by assignment."""
+
+    def row(number: int, task: TaskView) -> UserRow:
+        full = UserRow(number, **{name: getattr(task, name) for name in UserRow._fields[1:]})
+        return full if view.has_predictions else full._replace(images=task.assigned_images, mismatched_images=None)
+
     return [
-        UserRow(number, **{name: getattr(task, name) for name in UserRow._fields[1:]})
-        for number, round_view in sorted(view.rounds.items())
-        for task in round_view.tasks.values()
+        row(number, task) for number, round_view in sorted(view.rounds.items()) for task in round_view.tasks.values()
     ]
 
 
@@ -190,7 +230,7 @@ def results_table(results: UserResults) -> ResultTable:
 
 
 def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None = None) -> ResultTable:
-    """Return the table ``rounds``, ``users``, ``clients`` or ``user_results``.
+    """Return the table ``rounds``, ``users``, ``clients``, ``classes`` or ``user_results``.
 
     ``results`` computes the results for each user, which do not follow from the view.
 
@@ -208,6 +248,8 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
             return _table(view, UserRow, user_rows(view))
         case "clients":
             return _table(view, ClientRow, client_rows(view))
+        case "classes":
+            return _table(view, ClassRow, class_rows(view, sorted(view.by_class)))
         case "user_results":
             if results is None:
                 raise NoUserResultsError(
@@ -221,7 +263,11 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
 def _rounds_table(view: RunView) -> ResultTable:
     metric = metric_of(view.started.config.kind if view.started else DEFAULT_KIND)
     attack = view.started.config.attack if view.started else None
-    unused = {"mean_absolute_error"} if metric is ACCURACY else {"own_accuracy_before", "noisy_accuracy"}
+    unused = (
+        {"mean_absolute_error"} if metric is ACCURACY else {"own_accuracy_before", "noisy_accuracy", *CLASS_MEASURES}
+    )
+    if not view.criterion.class_name:
+        unused.add("of_class")
     if attack is None or attack.kind != "backdoor":
         unused.add("backdoor")
     columns, rows = _table(view, RoundRow, round_rows(view), unused)

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from rich.table import Column, Table
 
-from fedbus.agents.core.views.metric import ACCURACY, error_text, metric_in
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
+from fedbus.agents.core.views.metric import ACCURACY, error_text, metric_by, metric_in
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.cli.console import console
 
@@ -42,7 +43,7 @@ def evaluate(
     ] = None,
     json: Annotated[bool, typer.Option("--json", help="Print JSON instead of a table.")] = False,
 ) -> None:
-    """Compare two models on labelled examples: accuracy, loss, and accuracy per class, or R² for quantities."""
+    """Compare two models on labelled examples: accuracy, loss, precision, recall, F1 and AUC, or R² for quantities."""
     if len(model) != 2:
         raise typer.BadParameter(f"give --model twice, not {len(model)} times")
     # Import it here, because the engine takes seconds to import, and fedbus --help imports this module.
@@ -58,18 +59,47 @@ def evaluate(
     else:
         for letter, path in (("A", result.a.name), ("B", result.b.name)):
             console.print(f"{letter}: {path}", soft_wrap=True)
-        console.print(comparison_table(result))
+        for table in (*rare_tables(result), comparison_table(result)):
+            console.print(table)
         if out is not None:
             typer.echo(out / "comparison.json")
             typer.echo(out / "comparison.svg")
 
 
+def _empty_table() -> Table:
+    return Table("", *(Column(heading, justify="right") for heading in ("A", "B", "change")))
+
+
+def _add_change(table: Table, criterion: Criterion, a: float | None, b: float | None) -> None:
+    if a is not None and b is not None:
+        metric = metric_by(criterion)
+        table.add_row(metric.name, metric.text(a), metric.text(b), metric.change(b - a))
+
+
+def rare_tables(result: Comparison) -> list[Table]:
+    """Return a table with precision, recall, F1 and AUC of the rarest classes, if the examples have rare classes."""
+    # Import them here, because they take long, and fedbus --help imports this module.
+    from fedbus.agents.core.views.classes import SHOWN_RARE, rare_classes
+
+    examples = result.a.by_class.examples
+    if result.a.score.mean_absolute_error is not None or not (rare := rare_classes(examples)):
+        return []
+    table, a, b = _empty_table(), result.a.by_class.measures, result.b.by_class.measures
+    for at in rare[:SHOWN_RARE]:
+        table.add_row(f"examples of {result.classes[at]}", *[str(examples[at])] * 2, "")
+        for measure in CLASS_MEASURES:
+            _add_change(table, Criterion(measure, result.classes[at]), a.of(measure, at), b.of(measure, at))
+        table.add_section()
+    table.caption = f"always predicting the largest class has an accuracy of {max(examples) / sum(examples):.1%}"
+    return [table]
+
+
 def comparison_table(result: Comparison) -> Table:
-    """Return a table with accuracy and loss of both models, and the accuracy of up to ``MAX_CLASS_ROWS`` classes.
+    """Return a table with the scores of both models, and the accuracy (recall) of up to ``MAX_CLASS_ROWS`` classes.
 
     For models that estimate a quantity, return a table with R², mean absolute error and loss.
     """
-    table = Table("", *(Column(heading, justify="right") for heading in ("A", "B", "change")))
+    table = _empty_table()
     a, b = result.a.score, result.b.score
     metric = metric_in(a)
     table.add_row(metric.name, metric.text(a.value), metric.text(b.value), metric.change(b.value - a.value))
@@ -80,6 +110,8 @@ def comparison_table(result: Comparison) -> Table:
         table.add_row("mean error", error_text(first), error_text(second), change)
         table.caption = f"{result.images} examples; the mean error is in the unit of the label"
         return table
+    for criterion in map(Criterion, CLASS_MEASURES):
+        _add_change(table, criterion, criterion.value(a), criterion.value(b))
     table.add_row("only this model right", str(result.only_a_right), str(result.only_b_right), "", end_section=True)
     rows = [
         (name, x, y)

@@ -6,6 +6,7 @@ from datetime import datetime
 from statistics import fmean
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     EvaluationFailed,
@@ -25,9 +26,17 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.best import choice_note, is_clearly_worse
-from fedbus.agents.core.views.metric import ACCURACY, error_text, metric_in, metric_of
+from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, choice_note, is_clearly_worse
+from fedbus.agents.core.views.metric import (
+    ACCURACY,
+    criterion_text,
+    error_text,
+    further_criterion,
+    metric_in,
+    metric_of,
+)
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView
@@ -72,7 +81,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case EvaluationFailed() as data:
             return f"round {data.round}: the model could not be evaluated: {data.reason}"
         case RunFinished() as data:
-            return f"run {data.status}{': ' + data.reason if data.reason else ''}{_best(view)}"
+            return f"run {data.status}{': ' + data.reason if data.reason else ''}{_result(view)}{_best(view)}"
         case _:
             return None
 
@@ -82,17 +91,39 @@ def _protection(view: RunView) -> str:
     return f"; {privacy.line}. {' '.join(privacy.notes)}" if (privacy := privacy_of(view)) else ""
 
 
+def result_text(view: RunView) -> str:
+    """Return the result of a run with a stop rule, or an empty string."""
+    result = view.independent_result
+    return f"{criterion_text(result.criterion, result.reported, is_named=True)} on {REPORT_HALF}" if result else ""
+
+
+def best_text(view: RunView, best: ScoredRound) -> str:
+    """Return the value of the run's criterion for its best round, and on what it was measured."""
+    if view.independent_result:
+        return f"{criterion_text(best.criterion, best.reported)} on that half"
+    note = choice_note(best.round, view.merits)
+    return f"{criterion_text(best.criterion, best.score)} on held-out {noun_of(view)}{note}"
+
+
+def further_of(view: RunView, score: Score) -> Criterion | None:
+    """Return the criterion to show beside the accuracy and the loss of a model of this run, if any."""
+    return further_criterion(view.criterion, task_type_of(view), score.accuracy, score.recall)
+
+
+def _result(view: RunView) -> str:
+    return f"; result: {text}" if (text := result_text(view)) else ""
+
+
 def _best(view: RunView) -> str:
     """Return a clause that names the best model if that is not the newest, else an empty string."""
     better = view.best_before_newest
     if better is None:
         return ""
-    note = choice_note(better.round, view.held_out_accuracy)
-    quality = f"{metric_in(better.score).text(better.score.value)} on held-out {noun_of(view)}{note}"
-    if better.round or note:
+    quality = best_text(view, better)
+    if better.round or choice_note(better.round, view.merits):
         return f"; the best model is {f'that of {better.name}' if better.round else better.name}: {quality}"
     newest = view.newest_evaluation
-    is_worse = newest is not None and is_clearly_worse(newest.updated, better.score)
+    is_worse = newest is not None and is_clearly_worse(newest.updated, better)
     advice = ": try a lower learning rate" if is_worse else ""
     return f"; no round was better than the base model: {quality}{advice}"
 
@@ -179,15 +210,16 @@ def _on_own(view: RunView, round_number: int) -> str | None:
 
 def _evaluated(data: ModelEvaluated, view: RunView) -> str:
     metric, error = metric_in(data.updated), error_text(data.updated.mean_absolute_error)
+    further = f", {criterion_text(criterion, data.updated)}" if (criterion := further_of(view, data.updated)) else ""
     if data.round == 0:
-        return f"base model: {metric.named(data.base.value)} on {data.images} held-out {noun_of(view)}"
+        return f"base model: {metric.named(data.base.value)} on {data.images} held-out {noun_of(view)}{further}"
     round_, gain = view.rounds[data.round], metric.change(data.updated.value - data.base.value)
     rejected = f", {round_.rejections} rejected" if round_.rejections else ""
     took = f", {round_.seconds:.1f} s" if round_.seconds is not None else ""
     backdoor = "" if data.updated.backdoor is None else f"backdoor {data.updated.backdoor:.1%}, "
     spent = "" if round_.privacy is None or round_.privacy.epsilon is None else f", ε {round_.privacy.epsilon:g}"
     return (
-        f"round {data.round}: {metric.named(data.updated.value)} on held-out {noun_of(view)} ({gain}), "
+        f"round {data.round}: {metric.named(data.updated.value)} on held-out {noun_of(view)} ({gain}){further}, "
         f"{f'mean error {error}, ' if error else ''}{backdoor}loss {data.updated.loss:.3f}, "
         f"{round_.counted} of {round_.users} updates{rejected}{spent}{took}"
     )

@@ -16,9 +16,12 @@ from fedbus.agents.core.views.user_results import NoUserResultsError, UserResult
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
     build_report,
+    cost_in_words,
     lowest_users_table,
     majority_baseline,
+    means_in_words,
     privacy_in_words,
+    rare_classes_summary,
     read_details,
     recorded_to_view,
     results_in_words,
@@ -98,14 +101,16 @@ async def make_report(
         for other in others:
             runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
         paths = write_report(result, runs, out, result.user_results if is_measured else None)
+    has_rare_classes = print_rare_classes(view)
     console.print(summary_table(result, note=note))
-    for line in (*results_in_words(result), *privacy_in_words(result)):
+    lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
+    for line in filter(None, lines):
         console.print(line, soft_wrap=True)
     if timing := depends_on_timing(view):
         console.print(timing, soft_wrap=True)
     if result.compared and result.per_class:
         console.print(sides_in_a_line(result.per_class))
-    if baseline := majority_baseline(result.per_class):
+    if not has_rare_classes and (baseline := majority_baseline(result.per_class)):
         console.print(baseline)
     if result.user_results is not None:
         console.print(users_table(result.user_results))
@@ -116,6 +121,14 @@ async def make_report(
         console.print(str(path), soft_wrap=True)
     if len(paths) == 1:
         console.print("report.html was not written, because the dashboard is not built: make setup")
+
+
+def print_rare_classes(view: RunView) -> bool:
+    """Print the results for the rare classes, and return whether there are any."""
+    parts = rare_classes_summary(view)
+    for part in parts:
+        console.print(part, soft_wrap=isinstance(part, str))
+    return bool(parts)
 
 
 def depends_on_timing(view: RunView) -> str:

@@ -19,10 +19,20 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     RunStarted,
 )
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.schemas.setting_list import file_names, flat
-from fedbus.agents.core.views.best import ScoredRound
-from fedbus.agents.core.views.metric import epsilon_text, error_text, list_heading, metric_in, metric_of
+from fedbus.agents.core.views.best import REPORT_HALF
+from fedbus.agents.core.views.metric import (
+    criterion_text,
+    epsilon_text,
+    error_text,
+    further_criterion,
+    list_heading,
+    means_text,
+    metric_by,
+    metric_of,
+)
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_run
 from fedbus.agents.tools.analysis.text_tables import plain_table
@@ -99,7 +109,7 @@ def run_list(
     table = plain_table(columns, sides=f"<<<>>{'>' * has_epsilon}<", padding=(0, 1, 0, 0))
     for summary in summaries:
         rounds = f"{summary.models}/{summary.started.config.rounds}"
-        best = best_model(summary.best) if summary.models else ""
+        best = best_model(summary) if summary.models else ""
         cells = (summary.started.run, short_date(summary.time, is_wide), summary.status, rounds, summary.quality)
         table.add_row(*(*cells, *[summary.spent] * has_epsilon, best)[: len(columns)])
     console.print(table if summaries else "no runs; start one with: fedbus run start")
@@ -132,9 +142,12 @@ def run_show(
         "status": f"{summary.status}{reason}{f' [{summary.code}]' if summary.code else ''}",
         "started": f"{summary.time.astimezone():%Y-%m-%d %H:%M:%S}",
         "models": f"{summary.models} of {number_of(config.rounds, 'rounds')}",
+        **_criterion_row(config, score),
         metric.name: "not evaluated yet" if score is None else metric.text(score.value),
         **({"mean error": error} if score and (error := error_text(score.mean_absolute_error)) else {}),
-        **({"best": best_model(best)} if (best := summary.best) else {}),
+        **({"class means": means} if score and (means := means_text(score)) else {}),
+        **({"best": best} if (best := best_model(summary)) else {}),
+        **({"measured on": REPORT_HALF} if score and summary.has_stop_rule else {}),
         "users": f"{config.users} with {examples_per_user(summary.started)}, {config.fraction:.0%} per round",
         **({"partition": summary.started.partition} if summary.started.partition else {}),
         **_closing(config),
@@ -212,11 +225,19 @@ def examples_per_user(started: RunStarted) -> str:
     return f"an average of {examples}" if has_average else examples
 
 
-def best_model(best: ScoredRound | None) -> str:
-    """Return the accuracy or R² and the round of the best model, such as ``74.2%, round 2``."""
-    if best is None:
+def best_model(summary: RunSummary) -> str:
+    """Return the value of the criterion and the round of the best model, such as ``74.2%, round 2``."""
+    if (best := summary.best) is None:
         return ""
-    return f"{metric_in(best.score).text(best.score.value)}, {best.name if best.round else 'base'}"
+    value = criterion_text(best.criterion, best.reported if summary.has_stop_rule else best.score)
+    return f"{value}, {best.name if best.round else 'base'}"
+
+
+def _criterion_row(config: RunConfig, score: Score | None) -> dict[str, str]:
+    """Return the row with the measure of the classes that says more than the accuracy, if there is one."""
+    if score is None or not (further := further_criterion(config.criterion, config.kind, score.accuracy, score.recall)):
+        return {}
+    return {} if (value := further.value(score)) is None else {further.name: metric_by(further).text(value)}
 
 
 async def _summaries(run: str) -> list[ListedRun]:

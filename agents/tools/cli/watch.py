@@ -18,14 +18,17 @@ from rich.live import Live
 from fedbus.agents.core.schemas.events import Progress, RunFinished
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.tools.analysis.report import read_details
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line, progress_line
+from fedbus.agents.tools.cli.report import print_rare_classes
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, stall_diagnosis
 from fedbus.agents.tools.cli.terminal_layout import keep_drawing
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.bus.client import Bus, CaughtUp
+from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
@@ -63,6 +66,10 @@ async def watch(
         else:
             with run_display(run, since=since) as display:
                 status = (await follow_to_the_end(bus, display)).status
+            # The summary needs an object that a broker can have lost.
+            with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
+                await read_details(bus, display.view)
+            print_rare_classes(display.view)
     raise typer.Exit(0 if status == "completed" else 1)
 
 

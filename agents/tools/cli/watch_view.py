@@ -10,16 +10,28 @@ from itertools import islice
 from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.events import Progress
-from fedbus.agents.core.views.best import choice_note, name_of
-from fedbus.agents.core.views.metric import Metric, epsilon_text, metric_of
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.best import name_of
+from fedbus.agents.core.views.metric import Metric, epsilon_text, metric_by, metric_of
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.text import BEST
 from fedbus.agents.tools.cli.console import one_line
-from fedbus.agents.tools.cli.event_lines import attack_text, marked_user, newest_round, noun_of, task_type_of, waits_for
+from fedbus.agents.tools.cli.event_lines import (
+    attack_text,
+    best_text,
+    further_of,
+    marked_user,
+    newest_round,
+    noun_of,
+    result_text,
+    task_type_of,
+    waits_for,
+)
 from fedbus.agents.tools.cli.terminal_layout import (
     Listing,
     bar,
@@ -88,8 +100,8 @@ class RunPicture:
         elif view.finished.reason:
             failures = (round_.rules.failed for round_ in view.rounds.values())
             codes = "".join(f" [{failed.code}]" for failed in failures if failed and failed.code)
-            # A protected run that has spent its budget is complete.
-            style = "" if view.is_protected and view.status == "completed" else "red"
+            # A run is complete if it has stopped early, or spent its privacy budget.
+            style = "" if view.status == "completed" else "red"
             yield one_line((f"{view.finished.reason}{codes}", style), wraps=True)
         yield from (one_line((line, "yellow"), wraps=True) for line in self.missing if line != waits)
         if view.started is not None and (attack := attack_text(view.started)):
@@ -190,14 +202,13 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
             yield _row("own", f"{metric.named(own[newest])} on own {noun_of(view)} with {model}")
     if view.base is None:
         return
-    evaluated = sorted(
-        (round_.number, round_.evaluation.updated) for round_ in view.rounds.values() if round_.evaluation
-    )
-    scores = [view.base, *(score for _, score in evaluated)]
+    scores = [scored.score for scored in view.scored.values()]
     first, last = scores[0], scores[-1]
     if len(scores) == 1:
         yield _row("base", f"{metric.named(first.value)}, loss {first.loss:.3f}")
         return
+    if further := further_of(view, last):
+        yield from _chart_of(further, scores, width, plain=plain)
     curve = sparkline([score.accuracy for score in scores], width, plain=plain)
     gain = f", {metric.change(last.value - first.value)}"
     start, end = metric.text(first.value), metric.text(last.value)
@@ -206,11 +217,21 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
     )
     curve = sparkline([score.loss for score in scores], width, plain=plain)
     yield _row("loss", f"{first.loss:.3f} ", (curve, "magenta"), f" {last.loss:.3f}")
+    if result := result_text(view):
+        yield _row("result" if view.finished else "so far", result)
     if better := view.best_before_newest:
-        note = choice_note(better.round, view.held_out_accuracy)
-        yield _row("best", f"{better.name}, {metric.text(better.score.value)} on held-out {noun_of(view)}{note}")
+        yield _row("best", f"{better.name}, {best_text(view, better)}")
     if first.backdoor is not None and last.backdoor is not None:
         yield _row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))
+
+
+def _chart_of(criterion: Criterion, scores: Sequence[Score], width: int, *, plain: bool) -> Iterator[RenderableType]:
+    """Yield the chart of a measure of the classes, if the scores have it."""
+    if values := [value for score in scores if (value := criterion.value(score)) is not None]:
+        start, end = map(metric_by(criterion).text, (values[0], values[-1]))
+        curve, label = sparkline(values, width, plain=plain), CLASS_MEASURES[criterion.measure]
+        which = f", {criterion.class_name or 'mean of the classes'}"
+        yield _row(label, f"{start} ", (curve, "green"), " ", (end, "bold"), which)
 
 
 def _rounds(view: RunView) -> Listing:

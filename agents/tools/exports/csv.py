@@ -1,4 +1,4 @@
-"""Export a run as three CSV files: its rounds, its users' tasks and its clients."""
+"""Export a run as four CSV files: its rounds, its users' tasks, its clients and its results by class."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from fedbus.agents.tools.exports.files import TableFiles
 
 
 class Export(TableFiles):
-    """``rounds.csv``, ``users.csv`` and ``clients.csv``."""
+    """``rounds.csv``, ``users.csv``, ``clients.csv`` and ``classes.csv``."""
 
     ENDING = ".csv"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import re
 import time
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
@@ -12,16 +13,19 @@ from importlib import import_module
 from pathlib import Path
 from typing import Literal, Protocol, get_args
 
-from fedbus.agents.core.schemas.events import RunFinished, RunStarted
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
 from fedbus.agents.core.schemas.setting_list import flat
 from fedbus.agents.core.views.metric import R2
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.runtime.start_position import find_start_position, run_boundaries
-from fedbus.agents.tools.analysis.tables import RoundRow, round_rows
+from fedbus.agents.tools.analysis.report.build import note_details
+from fedbus.agents.tools.analysis.report.text import MAX_CLASSES
+from fedbus.agents.tools.analysis.tables import RoundRow, class_rows, round_rows
 from fedbus.agents.tools.exports.trackers import TrackerUnavailableError
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 
@@ -94,16 +98,29 @@ def settled(view: RunView) -> list[RoundRow]:
     return final
 
 
-def round_metrics(row: RoundRow) -> dict[str, float]:
+def round_metrics(row: RoundRow, view: RunView) -> dict[str, float]:
     """Return the known metrics of a round by name. The base model has only those of its evaluation.
 
-    In runs that estimate a quantity, the accuracy is called "r2", because R² takes its place.
+    In runs that estimate a quantity, the accuracy is called "r2", because R² takes its place. The measures of
+    single classes have names such as "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes.
     """
     known = {name: value for name, value in row._asdict().items() if isinstance(value, int | float)}
     if row.mean_absolute_error is not None:
         known[R2.key] = known.pop("accuracy")
-    wanted = known.keys() - {"round"} if row.round else {"accuracy", R2.key, "loss", "mean_absolute_error"}
-    return {name: float(value) for name, value in known.items() if name in wanted}
+    wanted = (
+        known.keys() - {"round"}
+        if row.round
+        else {"accuracy", R2.key, "loss", "mean_absolute_error", "of_class", *CLASS_MEASURES}
+    )
+    metrics = {name: float(value) for name, value in known.items() if name in wanted}
+    classes = class_rows(view, [row.round])
+    for at, each in enumerate(classes if len(classes) <= MAX_CLASSES else ()):
+        # Trackers reject many characters. The number keeps names apart that differ only in these.
+        plain = re.sub(r"[^\w-]+", "_", each.name)[:100]
+        name = plain if plain == each.name else f"{plain}.{at}"
+        values = ((measure, getattr(each, measure)) for measure in CLASS_MEASURES)
+        metrics |= {f"{measure}_by_class/{name}": value for measure, value in values if value is not None}
+    return metrics
 
 
 def time_of(row: RoundRow, view: RunView) -> datetime:
@@ -148,7 +165,10 @@ async def export_run(bus: Bus, run: str, exporter: Exporter) -> RunView:
         async with bus.follow(events_of(run)) as items:
             async for item in items:
                 if isinstance(item, Stored):
-                    view.fold(item)
+                    if view.fold(item) and isinstance(item.event.data, ModelEvaluated):
+                        # Without the details, the round lacks only its results by class.
+                        with contextlib.suppress(ObjectMissingError):
+                            await note_details(bus, view, item.event.data)
                     # The first call waits for ``CaughtUp``, which follows the existing events.
                     if not has_begun:
                         continue

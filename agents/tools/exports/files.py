@@ -17,12 +17,13 @@ KEYS = {
     "rounds": {"round", "model_sha256"},
     "users": {"round", "user", "assigned_at"},
     "clients": {"client", "last_at"},
+    "classes": {"round", "name", "examples", "recall"},
 }
-"""Columns that identify a file as an earlier export of a table. Every version of fedbus has written them."""
+"""Columns that identify a file as an earlier export of a table. They are in the files of every version."""
 
 
 class TableFiles(ABC):
-    """Writes ``rounds``, ``users`` and ``clients`` into ``FOLDER/RUN`` whenever a round's metrics are final."""
+    """Writes each of ``TABLES`` into ``FOLDER/RUN`` whenever a round's metrics are final."""
 
     ENDING: ClassVar[str]
     """File name extension, with its dot."""

@@ -80,7 +80,8 @@ class Export:
                 if row.round not in self._logged:
                     at = _milliseconds(time_of(row, view))
                     metrics = [
-                        self._entities.Metric(name, value, at, row.round) for name, value in round_metrics(row).items()
+                        self._entities.Metric(name, value, at, row.round)
+                        for name, value in round_metrics(row, view).items()
                     ]
                     self._api.log_batch(self._id, metrics=metrics)
                     self._logged.add(row.round)

@@ -13,7 +13,7 @@ EXTRA = "fedbus[parquet]"
 
 
 class Export(TableFiles):
-    """``rounds.parquet``, ``users.parquet`` and ``clients.parquet``."""
+    """``rounds.parquet``, ``users.parquet``, ``clients.parquet`` and ``classes.parquet``."""
 
     ENDING = ".parquet"
 

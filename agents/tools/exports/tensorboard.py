@@ -51,7 +51,7 @@ class Export:
     def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
         """Write each round's metrics as a step."""
         for row in rounds:
-            for name, value in round_metrics(row).items():
+            for name, value in round_metrics(row, view).items():
                 self._add(self._scalars.scalar_pb(name, value), row.round, time_of(row, view))
         self._writer.flush()
 

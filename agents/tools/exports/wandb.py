@@ -89,7 +89,7 @@ class Export:
         with self._errors():
             for row in rounds:
                 if row.round >= self._tracked.step:
-                    self._tracked.log(round_metrics(row), step=row.round)
+                    self._tracked.log(round_metrics(row, view), step=row.round)
 
     def end(self, view: RunView) -> None:
         """Close the run in W&B, marked as failed if the run failed."""

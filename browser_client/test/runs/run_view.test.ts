@@ -88,7 +88,10 @@ describe('the view of a run', () => {
     const started = entries[0] as StoredEvent & { readonly event: { readonly data: object } };
     const view = newRunView(run);
     foldStored(view, { ...started, event: { ...started.event, data: { ...started.event.data, simulated } } });
-    expect([view.status, view.simulated]).toEqual(['labelling', expected && { ...expected, has_reports: true }]);
+    expect([view.status, view.simulated]).toEqual([
+      'labelling',
+      expected && { ...expected, has_reports: true, has_predictions: true },
+    ]);
   });
 
   test('ignores unknown events, and stays unchanged after a malformed one', () => {

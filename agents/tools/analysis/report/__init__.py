@@ -1,10 +1,13 @@
 """Report on a run: report.json, a report.html that works offline, and a short table for the terminal."""
 
 from fedbus.agents.tools.analysis.report.build import Report, build_report, read_details
+from fedbus.agents.tools.analysis.report.rare_classes import rare_classes_summary
 from fedbus.agents.tools.analysis.report.text import (
     best_in_words,
+    cost_in_words,
     lowest_users_table,
     majority_baseline,
+    means_in_words,
     privacy_in_words,
     results_in_words,
     sides_in_a_line,
@@ -19,9 +22,12 @@ __all__ = [
     "best_in_words",
     "build_report",
     "check_report_outputs",
+    "cost_in_words",
     "lowest_users_table",
     "majority_baseline",
+    "means_in_words",
     "privacy_in_words",
+    "rare_classes_summary",
     "read_details",
     "recorded_to_view",
     "results_in_words",

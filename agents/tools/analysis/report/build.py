@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
@@ -9,16 +10,20 @@ from typing import Any, Literal
 from pydantic import Field
 
 from fedbus.agents.core.learning.scores import ConfusionCounts, EvaluationDetails
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.engine_kinds import KINDS
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
+from fedbus.agents.core.views.classes import ClassResults, rare_classes
+from fedbus.agents.core.views.cost import MEGABYTE
 from fedbus.agents.core.views.privacy import Privacy, privacy_of
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, UserSummary, summary_of
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.values import Frozen, optional
 
@@ -26,8 +31,8 @@ from fedbus.bus.schemas.values import Frozen, optional
 class ModelFigures(Frozen):
     """The scores of a model on held-out examples. They are null until it was evaluated.
 
-    Precision, recall, F1 and AUC are unweighted means over the classes. Models of a quantity have none, and neither
-    have the rounds that an earlier version evaluated.
+    Precision, recall, F1 and AUC are unweighted means over the classes. Models of a quantity have none. If an
+    earlier version evaluated the run, there is no AUC, and a round has the other three only if its details were read.
     """
 
     accuracy: float | None = None
@@ -73,7 +78,7 @@ class RoundReport(ModelFigures, _Numbered):
     ``mismatched_images`` counts examples whose label differs from the prediction of the model that the round starts
     from. ``trained_images`` counts an example once for each epoch and augmented copy. ``accuracy`` and ``loss`` are
     null until the round's model was evaluated. In a protected run, the numbers of examples and ``own_accuracy`` are
-    null.
+    null. So are ``mismatched_images`` and ``own_accuracy`` in a simulation without predictions.
     """
 
     own_accuracy: float | None = Field(
@@ -88,6 +93,8 @@ class RoundReport(ModelFigures, _Numbered):
     updates_rejected: int = 0
     seconds: float | None = Field(default=None, description="from round.started to model.published")
     evaluation_seconds: float | None = Field(default=None, description="from model.published to model.evaluated")
+    megabytes_up: float | None = Field(default=None, description="sent by all users; null until there is a model")
+    megabytes_down: float | None = Field(default=None, description="received by all users")
     model_sha256: str | None = None
     failed: str | None = Field(default=None, description="why the round ended without a model")
     code: str | None = optional(None, "error code of the failure, if it has one (see docs/errors.md)")
@@ -98,10 +105,13 @@ class FinalModel(ModelFigures):
     """The newest model of the run, or the base model if no round has a model."""
 
     model_sha256: str
+    is_independent: bool = optional(
+        False, "true in a run with a stop rule: measured on the half of the held-out examples that took no part in it"
+    )
 
 
 class BestModel(ModelFigures, _Numbered):
-    """The model of the run with the best score on the held-out examples. Round 0 is the base model."""
+    """The model of the run that is the best by the criterion ``best_by``. Round 0 is the base model."""
 
     accuracy: float
     loss: float
@@ -126,12 +136,21 @@ class LabelsReport(Frozen):
 
 
 class ClassReport(Frozen):
-    """One class of the held-out examples. Accuracies are fractions of 1, or null if the class has no examples."""
+    """One class of the held-out examples. Values are fractions of 1, or null if the class has no examples.
+
+    ``base`` and ``final`` are the accuracies of the base model and the newest model. The four measures are those of the
+    newest model on all held-out examples.
+    """
 
     name: str
     images: int
     base: float | None
     final: float | None
+    precision: float | None = None
+    recall: float | None = None
+    f1: float | None = None
+    auc: float | None = None
+    is_rare: bool = optional(False, "true if it has at most a quarter of the examples of the average class")
 
 
 class Confusion(Frozen):
@@ -154,6 +173,15 @@ class TimeReport(Frozen):
     train: float | None
     evaluation: float = Field(description="from model.published to model.evaluated, over all rounds")
     overhead_share: float | None
+
+
+class CostReport(Frozen):
+    """What the rounds with a model cost in all. ``agents/core/views/cost.py`` defines what counts."""
+
+    megabytes_up: float = 0.0
+    megabytes_down: float = 0.0
+    seconds: float = Field(default=0.0, description="from round.planned to model.published, over all rounds")
+    is_virtual: bool = Field(default=False, description="true if the seconds are those of simulated devices")
 
 
 class Report(Frozen):
@@ -184,6 +212,7 @@ class Report(Frozen):
     )
     rounds: tuple[RoundReport, ...]
     final: FinalModel
+    best_by: str = Field(default=DEFAULT_CRITERION, description="criterion of the best round")
     best: BestModel | None = Field(default=None, description="null until a model was evaluated")
     wall_seconds: float
     labels: LabelsReport | None = None
@@ -191,6 +220,7 @@ class Report(Frozen):
     confusion: Confusion | None = None
     user_results: UserSummary | None = optional(None, "accuracy for each user")
     time: TimeReport
+    cost: CostReport = CostReport()
     privacy: Privacy | None = optional(None, "only in protected runs")
 
     @property
@@ -202,8 +232,13 @@ class Report(Frozen):
     @property
     def held_out_by_round(self) -> dict[int, float]:
         """The accuracy or R² of each model on the held-out examples, by round."""
-        known = [(0, self.base.value if self.base else None), *((row.round, row.accuracy) for row in self.rounds)]
-        return {number: accuracy for number, accuracy in known if accuracy is not None}
+        return self.values_by_round(Criterion())
+
+    def values_by_round(self, criterion: Criterion) -> dict[int, float]:
+        """Return the value of a criterion for each model on all held-out examples, by round."""
+        rounds = ((row.round, getattr(row, criterion.field)) for row in self.rounds)
+        known = [(0, criterion.value(self.base) if self.base else None), *rounds]
+        return {number: value for number, value in known if value is not None}
 
     @property
     def compared(self) -> bool:
@@ -243,7 +278,7 @@ def build_report(
     counts = ClientCounts.model_validate(clients) if clients is not None else _client_counts(view)
     wall_s = (view.last_at - view.started_at).total_seconds()
     newest, steps, own = view.newest_evaluation, config.steps, view.own_accuracy
-    by_class = None if config.kind == REGRESSION else details
+    by_class, total = None if config.kind == REGRESSION else details, view.cost.total
     return Report(
         run=view.run,
         status=finished.status if finished else "running",
@@ -257,10 +292,11 @@ def build_report(
         augmentations=steps.augmentations,
         held_out_images=newest.images if newest else None,
         clients=counts,
-        base=view.base,
+        base=view.base and _with_means(view, 0, view.base),
         base_own_accuracy=own.get(0),
-        rounds=tuple(_round_report(round_view, own.get(round_view.number)) for round_view in rounds),
+        rounds=tuple(_round_report(view, round_view, own.get(round_view.number)) for round_view in rounds),
         final=_final(view, rounds),
+        best_by=config.best_by,
         best=_best(view),
         wall_seconds=wall_s,
         labels=_labels(view),
@@ -268,14 +304,35 @@ def build_report(
         confusion=Confusion(base=by_class.base.confusion, final=by_class.updated.confusion) if by_class else None,
         user_results=summary_of(users) if users else None,
         time=_time(view, rounds, counts.total, wall_s),
+        cost=CostReport(
+            megabytes_up=total.bytes_up / MEGABYTE,
+            megabytes_down=total.bytes_down / MEGABYTE,
+            seconds=total.seconds,
+            is_virtual=view.cost.is_virtual,
+        ),
         privacy=privacy_of(view),
     )
 
 
 async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None:
-    """Return the confusion matrices of the run's newest evaluation, or None before the first one."""
-    newest = view.newest_evaluation
-    return EvaluationDetails.model_validate_json(await bus.objects.get(newest.details)) if newest else None
+    """Return the confusion matrices of the run's newest evaluation, or None before the first one.
+
+    The view gets the results by class of that model and of the best one.
+    """
+    newest, best = view.newest_evaluation, view.best
+    if newest is None:
+        return None
+    if best is not None and 0 < best.round < newest.round:
+        with contextlib.suppress(ObjectMissingError):
+            await note_details(bus, view, view.evaluations[best.round])
+    return await note_details(bus, view, newest)
+
+
+async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated) -> EvaluationDetails:
+    """Fetch the details of an evaluation, give them to the view, and return them."""
+    details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
+    view.note_details(evaluation.round, details)
+    return details
 
 
 def _accepted_tasks(view: RoundView) -> list[TaskView]:
@@ -283,20 +340,22 @@ def _accepted_tasks(view: RoundView) -> list[TaskView]:
     return [task for _, task in sorted(view.tasks.items()) if task.counts]
 
 
-def _round_report(view: RoundView, own_accuracy: float | None) -> RoundReport:
-    accepted = len(_accepted_tasks(view))
+def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> RoundReport:
+    accepted, cost = len(_accepted_tasks(view)), run.cost.rounds.get(view.number)
     closed, published, failed = view.rules.closed, view.rules.published, view.rules.failed
     return RoundReport(
         round=view.number,
         own_accuracy=own_accuracy,
-        **(_fields(view.evaluation.updated) if view.evaluation else {}),
-        mismatched_images=None if view.is_masked else view.mismatched_images,
+        **(_fields(_with_means(run, view.number, view.evaluation.updated)) if view.evaluation else {}),
+        mismatched_images=view.mismatched_images if view.has_predictions and not view.is_masked else None,
         trained_images=None if view.is_masked else view.trained_images,
         updates_accepted=accepted,
         updates_missing=closed.missing if closed else view.users - accepted,
         updates_rejected=view.refused,
         seconds=view.seconds,
         evaluation_seconds=view.evaluation_seconds,
+        megabytes_up=cost.bytes_up / MEGABYTE if cost else None,
+        megabytes_down=cost.bytes_down / MEGABYTE if cost else None,
         model_sha256=published.model.sha256 if published else None,
         failed=failed.reason if failed else None,
         code=failed.code if failed else None,
@@ -310,7 +369,9 @@ def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
     digest, newest = models[-1] if models else view.started.base_model.sha256, view.newest_evaluation
     if newest is None or newest.model != digest:
         return FinalModel(model_sha256=digest)
-    return FinalModel(**_fields(newest.updated), model_sha256=digest)
+    if (result := view.independent_result) is not None:
+        return FinalModel(**_fields(result.reported), model_sha256=digest, is_independent=True)
+    return FinalModel(**_fields(_with_means(view, newest.round, newest.updated)), model_sha256=digest)
 
 
 def _best(view: RunView) -> BestModel | None:
@@ -319,9 +380,14 @@ def _best(view: RunView) -> BestModel | None:
         return None
     published = view.rounds[best.round].rules.published if best.round else None
     model = published.model if published else view.started.base_model
-    return BestModel(
-        round=best.round, **_fields(best.reported), model_sha256=model.sha256, is_independent=best.halves is not None
-    )
+    score = best.reported if best.halves else _with_means(view, best.round, best.score)
+    return BestModel(round=best.round, **_fields(score), model_sha256=model.sha256, is_independent=bool(best.halves))
+
+
+def _with_means(view: RunView, number: int, score: Score) -> Score:
+    """Add the means over the classes to a score on all examples, if an earlier version recorded it without them."""
+    results = view.by_class.get(number)
+    return score.model_copy(update=results.measures.means()) if results and score.recall is None else score
 
 
 def _fields(score: Score) -> dict[str, Any]:
@@ -349,11 +415,16 @@ def _labels(view: RunView) -> LabelsReport | None:
 
 
 def _per_class(details: EvaluationDetails) -> tuple[ClassReport, ...]:
+    results = ClassResults.of(details.classes, details.updated)
+    rare, rows = (
+        set(rare_classes(results.examples)),
+        zip(details.classes, details.base.per_class, details.updated.per_class, strict=True),
+    )
     return tuple(
-        ClassReport(name=name, images=sum(row), base=base, final=final)
-        for name, row, base, final in zip(
-            details.classes, details.base.confusion, details.base.per_class, details.updated.per_class, strict=True
+        ClassReport(
+            name=name, images=results.examples[at], base=base, final=final, **results.values(at), is_rare=at in rare
         )
+        for at, (name, base, final) in enumerate(rows)
     )
 
 

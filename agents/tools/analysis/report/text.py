@@ -9,10 +9,19 @@ from rich.markup import escape
 from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.best import choice_note, name_of
-from fedbus.agents.core.views.metric import ACCURACY, epsilon_text, metric_of
+from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
+from fedbus.agents.core.views.metric import (
+    ACCURACY,
+    Metric,
+    epsilon_text,
+    further_criterion,
+    means_text,
+    metric_by,
+    metric_of,
+)
 from fedbus.agents.core.views.privacy import BLANK_METRICS
 from fedbus.agents.core.views.user_results import MeasuredOn, UserSummary
 from fedbus.agents.tools.analysis.report.build import ClassReport, Report, RoundReport
@@ -20,6 +29,8 @@ from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
 
 BEST = "best "
 """Marks the accuracy of the best model. It precedes the number, so that the numbers stay aligned on the right."""
+FURTHER_WIDTH = 12
+"""Width of the column with a further criterion. Its heading breaks into lines."""
 MAX_CLASSES = 24
 """Maximum number of classes in a drawn confusion matrix, which would be illegible with more."""
 UNEVEN = 1.2
@@ -59,6 +70,8 @@ def summary_table(report: Report, *, note: str = "") -> Table:
             table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
         else:
             table.add_column(heading, justify="right")
+    for heading in further_headings(report):
+        table.add_column(heading, justify="right", max_width=FURTHER_WIDTH)
     for heading in (*["backdoor"] * has_backdoor, "loss", "ε" if report.privacy else "trained", "updates", "time"):
         table.add_column(heading, justify="right")
     for name, *cells in model_rows(report, duration, with_backdoor=has_backdoor):
@@ -69,20 +82,39 @@ def summary_table(report: Report, *, note: str = "") -> Table:
     return table
 
 
+def _further(report: Report) -> Criterion | None:
+    return further_criterion(
+        Criterion.parse(report.best_by), report.kind, report.final.accuracy or 0, report.final.recall
+    )
+
+
+def further_headings(report: Report) -> list[str]:
+    """Return the heading of the column that ``model_rows`` has after the accuracy, if it has one."""
+    return [further.name] if (further := _further(report)) else []
+
+
+def _metric(report: Report, criterion: Criterion) -> Metric:
+    return metric_of(report.kind) if criterion == Criterion() else metric_by(criterion)
+
+
 def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdoor: bool = False) -> list[list[str]]:
     """Return a row for the base model and for each round: its name, its scores, examples, updates and duration.
 
     A protected run has the ε so far in place of the examples.
     """
     metric, own = metric_of(report.kind, is_protected=report.privacy is not None), report.own_by_round
+    shown = [Criterion(), *filter(None, [_further(report)]), Criterion("loss")]
+    columns = {criterion: report.values_by_round(criterion) for criterion in shown}
+    best = (Criterion.parse(report.best_by), report.best.round) if report.best and report.compared else None
 
     def scores(number: int, model: Score | RoundReport) -> list[str]:
-        is_best = report.compared and report.best is not None and report.best.round == number
-        value = report.held_out_by_round.get(number)
-        held_out = f"{BEST if is_best else ''}{NONE if value is None else metric.text(value)}"
+        held_out, *further, loss = (
+            BEST * ((criterion, number) == best)
+            + (_metric(report, criterion).text(values[number]) if number in values else NONE)
+            for criterion, values in columns.items()
+        )
         backdoor = [NONE if model.backdoor is None else f"{model.backdoor:.1%}"] * with_backdoor
-        loss = NONE if model.loss is None else f"{model.loss:.3f}"
-        return [*metric.cells(own.get(number), held_out, model.mean_absolute_error), *backdoor, loss]
+        return [*metric.cells(own.get(number), held_out, model.mean_absolute_error), *further, *backdoor, loss]
 
     rows = [["base", *scores(0, report.base), *[NONE] * 3]] if report.base else []
     for row in report.rounds:
@@ -95,10 +127,9 @@ def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdo
 
 
 def results_in_words(report: Report) -> list[str]:
-    """Return a line on the users' own examples, one on the best round, and one if the last model is a step back."""
-    metric, things = metric_of(report.kind), noun_for_examples(report.kind)
-    own, held_out = report.own_by_round, report.held_out_by_round
-    lines = []
+    """Return lines on the users' own examples, the best round, a last model that is a step back, and the result."""
+    metric, things, own = metric_of(report.kind), noun_for_examples(report.kind), report.own_by_round
+    lines = [f"ended: {report.reason}"] if report.status == "completed" and report.reason and not report.privacy else []
     if own:
         newest = max(own)
         after = f"{metric.text(own[newest])} after round {newest}, " if newest else ""
@@ -106,11 +137,43 @@ def results_in_words(report: Report) -> list[str]:
         lines.append(f"own {things}: {after}{base}".removesuffix(", "))
     if best := best_in_words(report):
         lines.append(best)
-    newest = max(held_out, default=0)
-    if 0 in held_out and held_out[newest] < held_out[0]:
-        values = f"{metric.text(held_out[newest])} instead of {metric.text(held_out[0])}"
-        lines.append(f"on held-out {things}, round {newest} is worse than the base model: {values}")
+    criterion = Criterion.parse(report.best_by)
+    values, merits = report.values_by_round(criterion), _merits(report)
+    newest = max(values, default=0)
+    if 0 in merits and merits[newest] < merits[0]:
+        change = f"{_value_text(report, values[newest])} instead of {_metric(report, criterion).text(values[0])}"
+        lines.append(f"on held-out {things}, round {newest} is worse than the base model: {change}")
+    if report.final.is_independent:
+        final = {each: getattr(report.final, each.field) for each in (criterion, Criterion())}
+        figures = ", ".join(_metric(report, each).named(value) for each, value in final.items() if value is not None)
+        lines.append(f"result: {name_of(newest)}, {figures} on {REPORT_HALF}")
     return lines
+
+
+def means_in_words(report: Report) -> str:
+    """Return a line with the newest model's means over the classes, or "" if it has none."""
+    means, where = means_text(report.final), " on that half" * report.final.is_independent
+    return means and f"mean over the classes{where}: {means}"
+
+
+def cost_in_words(report: Report) -> str:
+    """Return a line such as "cost: 4.2 MB up, 16.8 MB down, 3.1 s in 10 rounds", or "" before the first model."""
+    cost, rounds = report.cost, sum(row.megabytes_up is not None for row in report.rounds)
+    up, down = (f"{size:.3g}" if size < 100 else f"{size:,.0f}" for size in (cost.megabytes_up, cost.megabytes_down))
+    time = f"{duration(cost.seconds)}{' of virtual time' * cost.is_virtual} in {number_of(rounds, 'rounds')}"
+    return f"cost: {up} MB up, {down} MB down, {time}" if rounds else ""
+
+
+def _merits(report: Report) -> dict[int, float]:
+    criterion = Criterion.parse(report.best_by)
+    sign = 1 if criterion.is_more_better else -1
+    return {number: sign * value for number, value in report.values_by_round(criterion).items()}
+
+
+def _value_text(report: Report, value: float) -> str:
+    """Format a value of the run's criterion, with its name unless that is the accuracy."""
+    criterion = Criterion.parse(report.best_by)
+    return metric_of(report.kind).text(value) if criterion == Criterion() else metric_by(criterion).named(value)
 
 
 def privacy_in_words(report: Report) -> list[str]:
@@ -123,12 +186,18 @@ def privacy_in_words(report: Report) -> list[str]:
 
 
 def best_in_words(report: Report) -> str:
-    """Return a text such as "best: round 7, 78.1% on held-out images", or "" without scores."""
-    if report.best is None or not report.compared:
+    """Return a text such as "best: round 7, 78.1% on held-out images", or "" without scores.
+
+    A run with a stop rule gets the value on the report half.
+    """
+    criterion = Criterion.parse(report.best_by)
+    best, values = report.best, report.values_by_round(criterion)
+    if best is None or not report.compared or best.round not in values:
         return ""
-    best, accuracy = report.best.round, report.held_out_by_round
-    quality = f"{metric_of(report.kind).text(accuracy[best])} on held-out {noun_for_examples(report.kind)}"
-    return f"best: {name_of(best)}, {quality}{choice_note(best, accuracy)}"
+    if report.final.is_independent and (value := getattr(best, criterion.field)) is not None:
+        return f"best: {name_of(best.round)}, {_value_text(report, value)} on {REPORT_HALF}"
+    quality = f"{_value_text(report, values[best.round])} on held-out {noun_for_examples(report.kind)}"
+    return f"best: {name_of(best.round)}, {quality}{choice_note(best.round, _merits(report))}"
 
 
 def duration(seconds: float) -> str:

@@ -49,7 +49,7 @@ def test_the_json_has_the_documented_keys(tmp_path: Path):
     }
     assert documented <= content.keys()
     assert content["clients"].keys() == {"browser", "native", "other"}
-    assert content["base"].keys() == {"accuracy", "loss"}
+    assert content["base"].keys() == {"accuracy", "loss", "precision", "recall", "f1", "auc"}
     round_keys = {
         *("round", "accuracy", "loss", "mismatched_images", "trained_images"),
         *("updates_accepted", "updates_missing", "seconds", "model_sha256"),
