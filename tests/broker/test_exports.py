@@ -171,7 +171,7 @@ async def export_twice(bus: Bus, events: list[Payload], target: str, folder: Pat
 async def test_csv_has_a_file_for_each_table(bus: Bus, events: list[Payload], unique_run: str, tmp_path: Path) -> None:
     view = await export_twice(bus, events, "csv", tmp_path)
     files = {path.name: path.read_text() for path in (tmp_path / unique_run).iterdir()}
-    assert files == {f"{name}.csv": as_csv(table_of(view, name)) for name in ("rounds", "users", "clients")}
+    assert files == {f"{name}.csv": as_csv(table_of(view, name)) for name in ("rounds", "users", "clients", "classes")}
     assert files["rounds.csv"].splitlines()[1].startswith("0,0.6785,")
 
 
@@ -180,8 +180,9 @@ async def test_parquet_keeps_types_and_rows(bus: Bus, events: list[Payload], uni
     view = await export_twice(bus, events, "parquet", tmp_path)
     rounds = polars.read_parquet(tmp_path / unique_run / "rounds.parquet")
     # The other fields are only for protected runs, those that estimate a quantity, and those with a backdoor.
-    assert rounds.columns == [*RoundRow._fields[:12], "own_accuracy_before"]
-    assert rounds.rows() == [(*row[:12], row.own_accuracy_before) for row in round_rows(view)]
+    later = ["own_accuracy_before", "precision", "recall", "f1", "auc", "megabytes_up", "megabytes_down"]
+    assert rounds.columns == [*RoundRow._fields[:12], *later]
+    assert rounds.rows() == [tuple(getattr(row, name) for name in rounds.columns) for row in round_rows(view)]
     assert str(polars.read_parquet(tmp_path / unique_run / "users.parquet")["assigned_at"].dtype.time_zone) == "UTC"
 
 

@@ -83,32 +83,14 @@ def halves_of(examples: int) -> tuple[Indices, Indices] | None:
     One half selects the best round, and the other measures its model. A model that was selected as the best on some
     examples has a better score on them than on new ones.
 
-    The halves depend only on the number of examples, so all runs with the same held-out examples share them.
+    The halves depend only on the number of examples, so all runs with the same held-out examples share them. They
+    are random, so one of them lacks a class of k examples with a chance of at most 2 in 2^k: below 1 % from 8 on.
     """
     if examples < MIN_EXAMPLES:
         return None
     # Unlike numpy's permutations, the raw numbers are the same in each version of numpy.
     order = np.argsort(np.random.PCG64(0).random_raw(examples), kind="stable")
     return np.sort(order[: examples // 2]), np.sort(order[examples // 2 :])
-
-
-def problem_with_held_out(criterion: Criterion, classes: Sequence[str], labels: NDArray[np.int64]) -> str:
-    """Return why held-out examples with these labels cannot measure a criterion, and what to do. Else return "".
-
-    Each half needs an example of the criterion's class. The halves are random, so a class with k examples is missing
-    in one of them with a chance of at most 2 in 2^k: less than 1 % from 8 examples on.
-    """
-    parts = [labels[half] for half in halves_of(len(labels)) or ()] or [labels]
-    if criterion.measure == "auc" and any(part.min() == part.max() for part in parts):
-        return "an AUC needs two classes in each half of the held-out examples: hold out more examples"
-    if criterion.class_name in classes:
-        counts = [int((part == classes.index(criterion.class_name)).sum()) for part in parts]
-        if not all(counts):
-            return (
-                f"each half of the held-out examples needs the class {criterion.class_name!r}, and they have "
-                f"{sum(counts)} of it in all: hold out more examples, or use a criterion without a class"
-            )
-    return ""
 
 
 def scores_of_halves(score: Callable[[Indices], Score], examples: int) -> Halves | None:

@@ -14,8 +14,8 @@ RARE = 0.25
 Of two classes, that is one with at most 12.5 % of the examples."""
 SHOWN_RARE = 5
 """Maximum number of rare classes in a summary."""
-FEW = 30
-"""Fewer examples of a class say little about it. With 30, the 95 % interval of a recall can span 35 points."""
+FEW = 60
+"""Fewer examples say little about a class. On a half with 30, the 95 % interval of a recall can span 35 points."""
 
 
 class ClassResults(NamedTuple):

@@ -14,12 +14,13 @@ from numpy.typing import NDArray
 from pydantic import ValidationError
 
 from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound
-from fedbus.agents.core.views.metric import error_text, metric_of
+from fedbus.agents.core.views.metric import criterion_text, error_text, means_text, metric_of
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.exported.inference import inference_model
@@ -236,7 +237,7 @@ def describe_best(model: RunModel) -> str:
     """Return a phrase with the round and the score of ``model``, which must be the best one of its run."""
     assert model.best is not None
     name = "the base model, since no round is better" if model.round == 0 else f"the model of round {model.round}"
-    quality = metric_of(model.manifest.kind).named(model.best.score.value)
+    quality = criterion_text(model.best.criterion, model.best.score, is_named=True)
     return f"{name}, {quality} on held-out {noun_for_examples(model.manifest.kind)}"
 
 
@@ -244,25 +245,29 @@ def score_in_words(model: RunModel) -> str:
     """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
     if model.score is None or model.best is None:
         return ""
-    metric, best_value = metric_of(model.manifest.kind), model.best.reported.value
+    metric, criterion = metric_of(model.manifest.kind), model.best.criterion
+    name = metric.name if criterion == Criterion() else criterion.name
+
+    def quality(of: Score) -> str:
+        return f"{f'an {name} of ' * (criterion == Criterion())}{criterion_text(criterion, of)}"
+
     error = error_text(model.score.mean_absolute_error)
     in_unit = f"mean absolute error {error} in the unit of the label, " if error else ""
     heading = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(model.score.value)}"
     score = f"{heading}, {in_unit}loss {model.score.loss:.3f}."
+    if means := means_text(model.score):
+        score += f" Means over the classes: {means}."
     if model.best.round != model.round:
         best = "the base model" if model.best.round == 0 else f"the one after {model.best.name}"
-        return (
-            f"{score} The best model of this run is {best}, with an {metric.name} of "
-            f"{metric.text(model.best.score.value)}."
-        )
+        return f"{score} The best model of this run is {best}, with {quality(model.best.score)}."
     if model.best.halves:
         return (
-            f"{score} This is the best model of its run. It was selected on one half of these examples, and has an "
-            f"{metric.name} of {metric.text(best_value)} on the other half. Expect that on new data."
+            f"{score} This is the best model of its run. It was selected on one half of these examples, and has "
+            f"{quality(model.best.reported)} on the other half. Expect that on new data."
         )
     return (
-        f"{score} This is the best model of its run. It was selected by its {metric.name} on the same examples, so "
-        f"expect a slightly lower {metric.name} on new data."
+        f"{score} This is the best model of its run. It was selected by its {name} on the same examples, so "
+        f"expect a slightly {'lower' if criterion.is_more_better else 'higher'} {name} on new data."
     )
 
 

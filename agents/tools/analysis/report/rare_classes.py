@@ -49,7 +49,7 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
     if 0 < (count := examples[fewest]) < FEW:
         sentences.append(
             f"The figures of {quoted_name(results.names[fewest])} rest on only {number_of(count, 'examples')}: "
-            f"each is {100 / count:.0f} points of recall, and about twice that on a half."
+            f"each is {100 / count:.1f} points of recall, and about twice that on a half."
         )
     if rare:
         largest, occurring = max(range(len(examples)), key=examples.__getitem__), sum(map(bool, examples))

@@ -60,7 +60,7 @@ def test_without_a_score_there_is_no_best_round() -> None:
 
 
 def test_a_difference_of_one_percentage_point_is_worth_a_warning() -> None:
-    best = Score(accuracy=0.71, loss=1)
+    best = ScoredRound(1, Score(accuracy=0.71, loss=1))
     assert is_clearly_worse(Score(accuracy=0.70, loss=1), best)
     assert not is_clearly_worse(Score(accuracy=0.701, loss=9), best)
 

@@ -53,7 +53,7 @@ def test_texts_about_a_run_of_a_quantity_have_its_metrics() -> None:
         lines.append(log_line(event, view) or "")
     assert lines[1] == "base model: R² 0.000 on 10 held-out examples"
     assert lines[-1].startswith("round 1: R² 0.500 on held-out examples (+0.500), mean error 225, loss 0.500, ")
-    assert (runs[RUN].quality, best_model(runs[RUN].best)) == ("R² 0.500", "0.500, round 1")
+    assert (runs[RUN].quality, best_model(runs[RUN])) == ("R² 0.500", "0.500, round 1")
     assert [list_heading(kinds) for kinds in ((), ("vectors",), ("vectors", "regression"))] == [
         *("accuracy", "accuracy", "score")
     ]
@@ -73,6 +73,6 @@ def test_tables_and_exports_of_a_run_of_a_quantity_have_its_metrics() -> None:
     table = table_of(view, "rounds")
     assert list(table.columns)[:3] == ["round", "r2", "loss"]
     assert [dict(zip(table.columns, row, strict=True))["mean_absolute_error"] for row in table.rows] == [41_234.5, 225]
-    base, first = map(round_metrics, round_rows(view))
+    base, first = (round_metrics(row, view) for row in round_rows(view))
     assert base == {"r2": 0, "loss": 1.5, "mean_absolute_error": 41_234.5}
     assert (first["r2"], "accuracy" in first) == (0.5, False)

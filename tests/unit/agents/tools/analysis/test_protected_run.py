@@ -59,7 +59,7 @@ def test_tables_and_exports_have_epsilon_and_no_blank_metrics() -> None:
     view = protected().view
     columns = {column for name in TABLES for column in table_of(view, name).columns}
     assert not columns & {"images", "mismatched_images", "trained_images", "train_s", "own_accuracy_before"}
-    metrics = round_metrics(round_rows(view)[1])
+    metrics = round_metrics(round_rows(view)[1], view)
     assert metrics.keys() <= columns
     assert (metrics["epsilon"], metrics["noisy_accuracy"]) == (4.2, 0.75)
     spans = list(spans_of(view.rounds[1]))

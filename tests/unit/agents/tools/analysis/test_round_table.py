@@ -10,6 +10,6 @@ def test_a_round_has_the_accuracy_of_its_base_model_on_the_users_own_examples(re
     for stored in recorded_run.events:
         view.fold(stored)
     table = table_of(view, "rounds")
-    assert [*table.columns][-1] == "own_accuracy_before"
-    assert [row[-1] for row in table.rows] == [None, 0.4, 0.8]
-    assert [round_metrics(row).get("own_accuracy_before") for row in round_rows(view)] == [None, 0.4, 0.8]
+    assert [*table.columns][12] == "own_accuracy_before"
+    assert [row[12] for row in table.rows] == [None, 0.4, 0.8]
+    assert [round_metrics(row, view).get("own_accuracy_before") for row in round_rows(view)] == [None, 0.4, 0.8]
