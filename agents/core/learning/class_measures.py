@@ -66,11 +66,12 @@ def aucs(
     sizes = [len(labels), *map(len, parts)]
     labels_by_part = [labels[part] for part in parts]
     for label in np.flatnonzero(np.bincount(labels)).tolist():
-        columns = [probabilities[:, label][part] for part in parts]
-        own = [np.sort(column[of == label]) for column, of in zip(columns, labels_by_part, strict=True)]
-        for column in columns:
-            column.sort()
-        ranks = [[_doubled_ranks(column, values) for column in columns] for values in own]
+        columns = list(map(probabilities[:, label].copy().take, parts))
+        own = [np.sort(column.compress(of == label)) for column, of in zip(columns, labels_by_part, strict=True)]
+        # Probabilities below all of the class's own need no order. For a trained model, these are most.
+        lowest = min(values[0] for values in own if len(values))
+        upper = [(np.sort(column.compress(column >= lowest)), len(column)) for column in columns]
+        ranks = [[_doubled_ranks(values, *column) for column in upper] for values in own]
         doubled = [sum(map(sum, ranks)), *(row[at] for at, row in enumerate(ranks))]
         counts = [sum(map(len, own)), *map(len, own)]
         for result, total, count, size in zip(results, doubled, counts, sizes, strict=True):
@@ -80,6 +81,10 @@ def aucs(
     return [tuple(result) for result in results]
 
 
-def _doubled_ranks(ordered: NDArray[np.float64], values: NDArray[np.float64]) -> int:
-    """Count the pairs of a value and a smaller entry of ``ordered`` twice, and those with an equal entry once."""
-    return int((ordered.searchsorted(values, "left") + ordered.searchsorted(values, "right")).sum())
+def _doubled_ranks(values: NDArray[np.float64], upper: NDArray[np.float64], size: int) -> int:
+    """Count the pairs of a value and a smaller entry of a column twice, and those with an equal entry once.
+
+    The column has ``size`` entries. ``upper`` has the largest in ascending order, and the others are below all values.
+    """
+    ranks = upper.searchsorted(values, "left") + upper.searchsorted(values, "right")
+    return int(ranks.sum()) + 2 * len(values) * (size - len(upper))
