@@ -11,7 +11,7 @@ import torch
 
 from fedbus.bus.errors import FedbusError
 
-_CPU_BYTES = 1 << 26
+_CPU_BYTES = 1 << 27
 """Memory for one call on a CPU. More does not fit into its caches, and is slower."""
 _GPU_SHARE = 0.5
 """Share of a GPU's free memory for one call. The memory that a step needs is only an estimate."""
@@ -31,6 +31,8 @@ def open_device(name: str) -> torch.device:
         DeviceError: this machine or this build of torch does not have it.
     """
     kind, _, number = name.partition(":")
+    if not hasattr(torch.backends.cudnn, "conv"):
+        raise DeviceError(f"torch {torch.__version__} is too old for simulations", hint="install torch 2.9 or later")
     if kind == "mps" and not torch.backends.mps.is_available():
         raise DeviceError("torch finds no Apple GPU", hint="use --device cpu, or omit --device")
     if kind == "cuda" and not torch.backends.cuda.is_built():
@@ -43,6 +45,15 @@ def open_device(name: str) -> torch.device:
             f"torch finds {count} GPUs with CUDA, so there is no {name}",
             hint="they are numbered from 0; check nvidia-smi and CUDA_VISIBLE_DEVICES, or omit --device",
         )
+    try:
+        # Only a computation shows whether the driver and the GPU suit this build of torch.
+        torch.ones((), device=name).exp().item()
+    except RuntimeError as error:
+        problem = str(error).partition("\n")[0]
+        raise DeviceError(
+            f"torch cannot compute on {name}: {problem}",
+            hint="install a build of torch for this GPU and its driver, or omit --device",
+        ) from None
     return torch.device(name)
 
 

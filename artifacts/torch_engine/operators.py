@@ -36,8 +36,8 @@ PLAIN_INPUTS: dict[str, Ints] = {
 }
 """Positions of the inputs that an operator takes as Python numbers or lists, such as shapes and axes."""
 USUAL_ATTRIBUTES: dict[str, Any] = {
-    **dict.fromkeys(("storage_order", "select_last_index", "batch_dims", "training_mode"), 0),
-    **dict.fromkeys(("stash_type", "saturate", "detect_negative", "detect_positive", "sorted"), 1),
+    **dict.fromkeys(("storage_order", "select_last_index", "batch_dims", "training_mode", "exclusive", "reverse"), 0),
+    **dict.fromkeys(("stash_type", "saturate", "sorted"), 1),
     "auto_pad": "NOTSET",
 }
 """Attributes for which the functions compute only this value. They do not take them."""
@@ -186,7 +186,7 @@ def _dequantize(x: Tensor, scale: Tensor, zero: Tensor | None = None, *, axis: i
     return (x.float() if zero is None else x.float() - _along(zero, x, axis)) * _along(scale, x, axis)
 
 
-_SAME_NAME = "Abs Add Atan Ceil Cos Erf Exp Floor Greater IsInf IsNaN Less Log MatMul Mul Neg Reciprocal Relu Round"
+_SAME_NAME = "Abs Add Atan Ceil Cos Erf Exp Floor Greater IsNaN Less Log MatMul Mul Neg Reciprocal Relu Round"
 _SAME_NAME += " Sigmoid Sign Sin Sqrt Sub Tanh Where"
 OPERATORS: dict[str, Callable[..., Any]] = {
     **{name: getattr(torch, name.lower()) for name in _SAME_NAME.split()},
@@ -221,6 +221,9 @@ OPERATORS: dict[str, Callable[..., Any]] = {
     "HardSigmoid": lambda x, *, alpha=0.2, beta=0.5: (alpha * x + beta).clamp(0, 1),
     "Identity": lambda x: x,
     "InstanceNormalization": _instance_norm,
+    "IsInf": lambda x, *, detect_negative=1, detect_positive=1: (
+        (x.isneginf() & bool(detect_negative)) | (x.isposinf() & bool(detect_positive))
+    ),
     "LayerNormalization": _layer_norm,
     "LeakyRelu": lambda x, *, alpha=0.01: nn.leaky_relu(x, alpha),
     "LessOrEqual": torch.le,
@@ -245,7 +248,9 @@ OPERATORS: dict[str, Callable[..., Any]] = {
     "Split": lambda x, sizes=None, *, axis=0, num_outputs=1: x.split(sizes or -(-x.shape[axis] // num_outputs), axis),
     "Squeeze": lambda x, axes=None: x.squeeze() if axes is None else x.squeeze(axes),
     "Tile": torch.tile,
-    "TopK": lambda x, count, *, axis=-1, largest=1: tuple(x.topk(count[0], axis, bool(largest))),
+    "TopK": lambda x, count, *, axis=-1, largest=1: tuple(
+        part.narrow(axis, 0, count[0]) for part in x.sort(dim=axis, descending=bool(largest), stable=True)
+    ),
     "Transpose": lambda x, *, perm=None: x.permute(perm or list(range(x.ndim))[::-1]),
     "Trilu": lambda x, diagonal=0, *, upper=1: x.triu(diagonal) if upper else x.tril(diagonal),
     "Unsqueeze": _unsqueeze,
