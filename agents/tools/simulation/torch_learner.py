@@ -36,7 +36,9 @@ class TorchLearner(ManyUsersLearner):
             )
         super().__init__(data)
         self._label = describe(torch.device(device))[:64]
-        self._torch = TorchEngine(data.manifest, data.paths_of(STEP), torch.device(device))
+        self._torch = self.arithmetic.timed_engine(
+            TorchEngine(data.manifest, data.paths_of(STEP), torch.device(device))
+        )
 
     @property
     def engine(self) -> str:
