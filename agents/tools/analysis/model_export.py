@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.views.best import ScoredRound
+from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
 from fedbus.agents.core.views.metric import criterion_text, error_text, means_text, metric_of
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.errors import ManifestError, ModelExportError
@@ -93,6 +93,7 @@ class RunModel:
         best: the run's best round, if any was evaluated.
         warning: a sentence for the operator if this model is clearly worse than the best one.
         privacy: sentences on the protection of the run, if it had any.
+        result: score of this model on the report half, if the run has a stop rule.
     """
 
     run: str
@@ -108,6 +109,7 @@ class RunModel:
     best: ScoredRound | None = None
     warning: str = ""
     privacy: str = ""
+    result: Score | None = None
 
 
 @contextlib.asynccontextmanager
@@ -158,6 +160,7 @@ async def fetched_model(
             scaling=dataset.scaling,
             table=dataset.table,
             score=scored.score if (scored := candidates.scores.get(number)) else None,
+            result=scored.reported if scored and started.config.has_stop_rule else None,
             best=candidates.best,
             warning=candidates.warning(number),
             privacy=_privacy_in_words(started),
@@ -258,6 +261,8 @@ def score_in_words(model: RunModel) -> str:
     if means := means_text(model.score):
         score += f" Means over the classes: {means}."
     if model.best.round != model.round:
+        if model.result is not None:
+            score += f" It has {quality(model.result)} on {REPORT_HALF}."
         best = "the base model" if model.best.round == 0 else f"the one after {model.best.name}"
         return f"{score} The best model of this run is {best}, with {quality(model.best.score)}."
     if model.best.halves:

@@ -9,12 +9,13 @@ import pytest
 from safetensors.numpy import load_file
 
 import fedbus
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.tools.analysis.model_export import ExportFormat, check_model_outputs, fetched_model, write_model
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
 from tests.small_data import few_held_out
-from tests.unit.agents.tools.simulation.test_simulate import shifted, simulated, small
+from tests.unit.agents.tools.simulation.test_simulate import events_of, shifted, simulated, small
 
 
 async def export_each(bus, started, forms, folder):
@@ -26,7 +27,7 @@ async def export_each(bus, started, forms, folder):
 
 
 async def test_every_format_has_the_classes_and_the_preprocessing_of_images(tmp_path):
-    run = simulated(small(rounds=1), train=shifted)
+    run = simulated(small(rounds=1, best_by="recall:bag", stop_after=1), train=shifted)
     forms = (ExportFormat.ONNX, ExportFormat.ADAPTER, ExportFormat.RAW)
     accuracy = await export_each(run.bus, run.started, forms, tmp_path)
     (text,) = {(tmp_path / form / "model_info.json").read_text() for form in forms}
@@ -36,6 +37,9 @@ async def test_every_format_has_the_classes_and_the_preprocessing_of_images(tmp_
     (logits,) = InferenceSession(str(tmp_path / "onnx" / "inference.onnx")).run(None, {"pixel_values": pixels})
     predicted = np.array(info["classes"])[logits.argmax(axis=1)]
     assert np.mean(predicted == [entry.label for entry in held_out.manifest.images]) == accuracy
+
+    reported = events_of(run, ModelEvaluated)[-1].updated_halves.report.of_class
+    assert f"It has recall of bag {reported:.1%} on the half" in (tmp_path / "raw" / "README.md").read_text()
 
     check_model_outputs(tmp_path / "onnx")
     (tmp_path / "model_info.json").write_text('{"mine": 1}')
