@@ -37,6 +37,7 @@ import re
 from abc import abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import overload
 
 import numpy as np
@@ -97,6 +98,7 @@ class Encoding:
         return min(n, max(1, math.ceil(self.fraction * n - 1e-9)))
 
 
+@lru_cache(maxsize=16)
 def parse_encoding(encoding: str) -> Encoding:
     """Parse an encoding such as ``int8`` or ``topk:0.1``.
 
@@ -148,7 +150,7 @@ def encode_update(delta: NDArray[np.float32], encoding: str) -> bytes:
         raise NonFiniteUpdateError("training diverged, the update has a NaN or an infinity: lower the learning rate")
     match parsed.kind:
         case "float32":
-            return delta.astype("<f4").tobytes()
+            return delta.astype("<f4", copy=False).tobytes()
         case "float16":
             return _encode_half(delta)
         case "int8":
@@ -330,16 +332,16 @@ class _Parts(LazyParts):
                 return raw[4 * start : 4 * stop].view("<u4"), values[4 * start : 4 * stop].view("<f4")
 
 
+@np.errstate(all="ignore")
 def _sum_of_squares(values: NDArray[np.float32]) -> float:
     """Return the sum in float64, computed by one thread, so that the number of threads does not change its order."""
-    with np.errstate(all="ignore"):
-        wide = values.astype(np.float64)
-        rest = wide[len(wide) // _ROW * _ROW :]
-        total = np.vecdot(rest, rest)
-        if len(rest) < len(wide):
-            rows = wide[: len(wide) - len(rest)].reshape(-1, _ROW)
-            total = np.vecdot(rows, rows).sum() + total
-        return float(total)
+    wide, whole = values.astype(np.float64), len(values) // _ROW * _ROW
+    rest = wide[whole:]
+    total = np.vecdot(rest, rest)
+    if whole:
+        rows = wide[:whole].reshape(-1, _ROW)
+        total = np.add.reduce(np.vecdot(rows, rows)) + total
+    return float(total)
 
 
 def _decode_half(halves: NDArray[np.int16]) -> NDArray[np.float32]:

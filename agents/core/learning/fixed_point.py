@@ -29,6 +29,8 @@ _LIMIT = 2.0**63
 """The magnitude of a sum must stay below this, so that it fits into an int64."""
 _BLOCK = 1 << 18
 """Values processed at a time: few enough for the CPU's cache, and enough that threads rarely wait for each other."""
+_ROWS_VALUES = 1 << 16
+"""Values of several small updates that are processed at a time, within the cache of one core."""
 _THREADS = min(4, os.cpu_count() or 1)
 """Maximum number of threads that add one large update."""
 _MIN_PARTS_PER_THREAD = 4
@@ -115,21 +117,21 @@ class FixedPointSum:
         if deltas.shape != (len(weights), self.size):
             return False
         factors = np.array(weights, np.float64)[:, None] * 2.0**FRACTION_BITS
-        magnitude = self._magnitude + sum(largest * float(factor) + 1.0 for factor in factors[:, 0])
+        magnitude = self._magnitude + sum(largest * factor + 1.0 for factor in factors[:, 0].tolist())
         if magnitude >= _LIMIT or largest * factors.max(initial=0.0) >= 2.0**51 or min(weights, default=0) < 0:
             return False
         with np.errstate(invalid="ignore"):
             # A comparison with NaN is false.
             if not (deltas.max(initial=0.0) <= largest and deltas.min(initial=0.0) >= -largest):
                 return False
-        width = max(1, _BLOCK // (8 * len(weights)))
-        for start in range(0, self.size, width):
-            product = deltas[:, start : start + width] * factors
+        rows = max(1, _ROWS_VALUES // max(1, self.size))
+        for start in range(0, len(weights), rows):
+            product = deltas[start : start + rows].astype(np.float64)
+            product *= factors[start : start + rows]
             product += _ROUNDER
-            # Integers wrap around, so the bits of all the rounders can be subtracted at once.
-            total = product.view(np.int64).sum(axis=0)
-            total -= np.int64((len(weights) * _ROUNDER_BITS + 2**63) % 2**64 - 2**63)
-            self._total[start : start + width] += total
+            self._total += np.add.reduce(product.view(np.int64))
+        # Integers wrap around, so the bits of all the rounders can be subtracted at once.
+        self._total -= np.int64((len(weights) * _ROUNDER_BITS + 2**63) % 2**64 - 2**63)
         self._magnitude = magnitude
         self.weight += sum(weights)
         self.updates += len(weights)

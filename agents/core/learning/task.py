@@ -256,7 +256,7 @@ def _metrics(
     """Return the metrics of a task from the loss of each step, the examples in all steps, and the times in seconds."""
     return UpdateMetrics(
         predictions=tuple(predicted.labels.tolist()),
-        examples=sum(label is not None for label in inputs.task.labels),
+        examples=len(inputs.task.labels) - inputs.task.labels.count(None),
         mismatched_images=predicted.mismatched,
         trained_images=trained,
         loss_first=_finite_or_none(losses[0]) if losses else None,

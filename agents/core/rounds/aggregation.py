@@ -160,7 +160,7 @@ class RoundAggregation:
         if any(len(data) != 4 * self._parameters for _, data in updates) or not self.can_merge:
             return False
         assert isinstance(self._accumulator, RunningMean)
-        deltas = np.stack([np.frombuffer(data, "<f4") for _, data in updates])
+        deltas = np.concatenate([np.frombuffer(data, "<f4") for _, data in updates]).reshape(len(updates), -1)
         if not self._accumulator.add_rows(deltas, [pending.weight for pending, _ in updates], plan.largest_value):
             return False
         self._added |= {pending.sequence: None for pending, _ in updates}

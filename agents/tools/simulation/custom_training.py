@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 
 import numpy as np
 
@@ -86,6 +86,14 @@ def check_function_settings(config: RunConfig) -> None:
         )
 
 
+@lru_cache(maxsize=1024)
+def _metrics_of(examples: int) -> UpdateMetrics:
+    """Return the metrics of a task. A function reports neither predictions nor how often it trains on an example."""
+    return UpdateMetrics(
+        predictions=(), examples=examples, mismatched_images=0, trained_images=examples, own_examples=True
+    )
+
+
 class CustomLearner(EngineLearner):
     """Trains with a function of the caller, and evaluates with the model's engine.
 
@@ -106,11 +114,7 @@ class CustomLearner(EngineLearner):
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""
         for task in tasks:
-            labelled = sum(label is not None for label in task.labels)
-            # The function reports neither its predictions nor how often it trains on an example.
-            metrics = UpdateMetrics(
-                predictions=(), examples=labelled, mismatched_images=0, trained_images=labelled, own_examples=True
-            )
+            metrics = _metrics_of(len(task.labels) - task.labels.count(None))
             trained, state = self._trained(task, shared)
             yield checked(task.user, TaskResult(trained - shared.base, metrics, state), shared)
 

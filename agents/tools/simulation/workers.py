@@ -90,9 +90,9 @@ class Elastic:
         self._was_long = False
         """Whether the last round in this process took so long that workers should train the next one."""
         self._forks = not isinstance(learner, CustomLearner)
-        self._total_s = 0.0
+        self._total_s, self._has_scored = 0.0, False
         self._running = contextlib.ExitStack()
-        self._jobs = Stopwatch()
+        self._jobs, self._scoring = Stopwatch(), Stopwatch()
         self._began_at, self._cpu_before_s = time.monotonic(), time.process_time()
         _keep_freed_memory()
 
@@ -115,26 +115,25 @@ class Elastic:
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
-        workers = self._employ() if self._was_long else None
-        if workers is None:
-            return self._alone(tasks, shared)
-        return self._or_alone(workers.train(tasks, shared), tasks, shared)
+        at_once = self._jobs.timed(self._learner.at_once)(shared.spec)
+        if self._was_long and (workers := self._employ()):
+            return self._or_alone(workers.train(tasks, shared, at_once), tasks, shared)
+        return self._alone(tasks, shared, at_once)
 
-    def _alone(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        next_update, spent_s = self._jobs.timed(self._learner.train(tasks, shared).__next__), 0.0
-        at_once = self._learner.at_once(shared.spec)
+    def _alone(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
+        updates = self._learner.train(tasks, shared)
         # Other programs make a short round seem long. Only a training function may wait for something, such as a GPU.
         clock = time.process_time if self._forks else time.monotonic
-        for done in range(1, len(tasks) + 1):
+        done, spent_s = 0, 0.0
+        while done < len(tasks):
             started = clock()
-            update = next_update()
+            ready = self._jobs.timed(_next_updates)(updates, at_once)
             took_s = clock() - started
-            spent_s, self._total_s = spent_s + took_s, self._total_s + took_s
+            done, spent_s, self._total_s = done + len(ready), spent_s + took_s, self._total_s + took_s
             pays = spent_s > ALONE_S and (self._forks or self._total_s > FRESH_AFTER_S)
-            self._was_long = self._most > 1 and (self._workers is not None or (pays and len(tasks) > 1))
-            yield update
-            # Users that one call trains together are done together.
-            if self._was_long and done < len(tasks) and done % at_once == 0:
+            self._was_long = self._most > 1 and (self._was_long or (pays and len(tasks) > 1))
+            yield from ready
+            if self._was_long and done < len(tasks):
                 yield from self.train(tasks[done:], shared)
                 return
 
@@ -151,7 +150,7 @@ class Elastic:
         except TrainingFunctionError as error:
             self._stay_alone(f"in a worker, {error.message}")
         # A mistake in the function raises its error again, now with its traceback.
-        yield from self._alone(tasks[done:], shared)
+        yield from self.train(tasks[done:], shared)
 
     def _stay_alone(self, reason: str) -> None:
         if self._most > 1:
@@ -159,7 +158,9 @@ class Elastic:
         self._most, self._was_long = 1, False
 
     def evaluate(self, model: Vector) -> None:
-        """Begin to evaluate a model."""
+        """Begin to evaluate a model. A worker can do that beside a round that is too short to be split."""
+        if self._most > 1 and self._forks and START_METHOD == "fork" and self._scoring.seconds > ALONE_S:
+            self._employ()
         if self._workers:
             self._workers.evaluate(model)
         else:
@@ -169,7 +170,10 @@ class Elastic:
         """Return the result of the oldest evaluation, and wait for it."""
         if self._workers:
             return self._workers.scores()
-        return self._jobs.timed(self._learner.scores)(self._models.popleft())
+        evaluate = self._jobs.timed(self._learner.scores)
+        # The first evaluation also opens the model, so it does not tell how long the others take.
+        is_first, self._has_scored = not self._has_scored, True
+        return (evaluate if is_first else self._scoring.timed(evaluate))(self._models.popleft())
 
     def _employ(self) -> _Workers | None:
         """Return the workers, or None if they cannot start. New ones get the models that wait for their evaluation."""
@@ -182,6 +186,19 @@ class Elastic:
             while self._models:
                 self._workers.evaluate(self._models.popleft())
         return self._workers
+
+
+def _next_updates(updates: Iterator[TrainedUpdate], at_once: int) -> list[TrainedUpdate]:
+    """Return the updates of one call of the engine, or of several short ones.
+
+    Training and server then take turns less often, and the code of each stays in the CPU's cache.
+    """
+    ready, end = [], time.monotonic() + ALONE_S / 10
+    for update in updates:
+        ready.append(update)
+        if len(ready) % at_once == 0 and time.monotonic() >= end:
+            break
+    return ready
 
 
 class _Training(NamedTuple):
@@ -296,9 +313,9 @@ class _Workers:
         """The CPU time of each worker until its latest result."""
         return [worker.cpu_seconds for worker in self._workers.values()]
 
-    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
-        at_once, most = self._learner.at_once(shared.spec), JOB_BYTES // shared.base.nbytes
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
+        """Begin to train the tasks, ``at_once`` in a call. The result yields their updates in order, and waits."""
+        most = JOB_BYTES // shared.base.nbytes
         parts = (tasks[part] for part in shrinking_parts(len(tasks), len(self._workers), at_once, most))
         jobs = [self._begin(_Training(part, shared, shared.states_of(part))) for part in parts]
         self._hand_out()
