@@ -37,10 +37,12 @@ class Simulation:
 
     Attributes:
         name: Name of the run.
+        time_shares: What the cores did during the rounds' ``seconds``: the shares ``arithmetic`` (inside the engine or
+            the training function), ``tasks`` (other client work), ``server`` and ``idle`` add up to 1.
     """
 
     def __init__(self, simulated: SimulatedBus, *, has_updates: bool) -> None:
-        self.name = simulated.started.run
+        self.name, self.time_shares = simulated.started.run, simulated.time_shares
         self._bus, self._has_updates = simulated.bus, has_updates
 
     def __repr__(self) -> str:
@@ -112,6 +114,7 @@ def simulate(
     together: bool = False,
     engine: str | None = None,
     device: str | None = None,
+    predictions: bool = True,
     train: TrainUser | None = None,
     own_data: bool = False,
     updates: bool = False,
@@ -142,6 +145,9 @@ def simulate(
         engine: What trains: ``"onnxruntime"``, which is the default, or ``"torch"``, which trains many users in one
             call and in this process.
         device: The processor that trains: ``"cuda"``, ``"cuda:1"``, ``"mps"`` or ``"cpu"``. It implies torch.
+        predictions: False skips the prediction of the users' examples before their training. The model is the same, but
+            the results lack the accuracy on these examples. It has no effect in protected runs, and in runs that train
+            on misclassified examples.
         train: A function that trains each user instead of the model's engine, for instance with another framework. It
             gets the parameters of the round, float32 [n], and a ``UserTask``, and returns the trained parameters.
         own_data: The function ``train`` has its own data. Users then have no examples, count equally, and leave no
@@ -168,6 +174,7 @@ def simulate(
         together=together,
         engine=engine,
         device=device,
+        predictions=predictions,
         train=train,
         own_data=own_data,
         keeps_updates=updates,

@@ -26,8 +26,12 @@ def main() -> None:
     folder, out = map(Path, sys.argv[1:])
     settings = json.loads((folder / SETTINGS).read_text())
     plan = Plan.model_validate_json((folder / "plan.json").read_text())
-    run = fedbus.simulate(settings, together=True, train=unchanged if plan.trains == "nothing" else None)
-    out.write_text(rounds_of((event.time, event.data) for event in run.events()).model_dump_json())
+    train = unchanged if plan.trains == "nothing" else None
+    # The other frameworks also predict a user's images only to find the misclassified ones.
+    run = fedbus.simulate(settings, together=True, predictions=False, train=train)
+    rounds = rounds_of((event.time, event.data) for event in run.events())
+    rounds.arithmetic = run.time_shares.arithmetic
+    out.write_text(rounds.model_dump_json())
 
 
 if __name__ == "__main__":

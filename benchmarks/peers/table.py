@@ -21,7 +21,8 @@ SIMULATED = "simulate"
 class Result:
     """Medians of one framework: seconds, bytes, and accuracy (a fraction) before the first and after the last round.
 
-    ``others_cores`` is the average number of cores that other processes used at the same time.
+    ``others_cores`` is the average number of cores that other processes used at the same time. ``arithmetic`` is as
+    in ``Rounds``.
     """
 
     first_round_s: float
@@ -32,14 +33,25 @@ class Result:
     others_cores: float
     base_accuracy: float
     accuracy: float
+    arithmetic: float | None = None
 
 
 COSTS = ("first_round_s", "later_round_s", "command_s", "cpu_s", "peak_bytes")
-HEADINGS = ("", "first round, s", "later rounds, s", "whole command, s", "CPU, s", "memory, MiB", "accuracy")
+HEADINGS = (
+    "",
+    "first round, s",
+    "later rounds, s",
+    "whole command, s",
+    "CPU, s",
+    "memory, MiB",
+    "accuracy",
+    "arithmetic",
+)
 
 
 def result_of(runs: Sequence[tuple[Usage, Rounds]]) -> Result:
     """Return the medians of a framework's runs. Each run must have at least two rounds."""
+    shares = [rounds.arithmetic for _, rounds in runs if rounds.arithmetic is not None]
     return Result(
         first_round_s=median(rounds.seconds[0] for _, rounds in runs),
         later_round_s=median(median(rounds.seconds[1:]) for _, rounds in runs),
@@ -49,6 +61,7 @@ def result_of(runs: Sequence[tuple[Usage, Rounds]]) -> Result:
         others_cores=median(usage.others_cores for usage, _ in runs),
         base_accuracy=median(rounds.accuracies[0] for _, rounds in runs),
         accuracy=median(rounds.accuracies[-1] for _, rounds in runs),
+        arithmetic=median(shares) if shares else None,
     )
 
 
@@ -86,9 +99,9 @@ def table_of(title: str, results: Mapping[str, Result]) -> Table:
     table.columns[0].no_wrap = True
     for name, result in results.items():
         seconds = (result.first_round_s, result.later_round_s, result.command_s, result.cpu_s)
-        table.add_row(
-            name, *(f"{value:.2f}" for value in seconds), f"{result.peak_bytes / 2**20:.0f}", f"{result.accuracy:.2%}"
-        )
+        memory, arithmetic = result.peak_bytes / 2**20, "" if result.arithmetic is None else f"{result.arithmetic:.0%}"
+        times = (f"{value:.{4 if value < 0.1 else 2}f}" for value in seconds)
+        table.add_row(name, *times, f"{memory:.0f}", f"{result.accuracy:.2%}", arithmetic)
     for ours in (OURS, SIMULATED):
         if compared := ratios(results, ours):
             table.add_section()

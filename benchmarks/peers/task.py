@@ -175,7 +175,11 @@ class Progress:
 
 
 class Rounds(BaseModel):
-    """Results of a run: the seconds of each round, and the accuracies of the initial model and after each round."""
+    """Results of a run: the seconds of each round, and the accuracies of the initial model and after each round.
+
+    ``arithmetic`` is the share of the cores' time inside the engine. Only ``fedbus.simulate`` measures it.
+    """
 
     seconds: list[float]
     accuracies: list[float]
+    arithmetic: float | None = None

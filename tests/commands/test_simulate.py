@@ -82,9 +82,10 @@ async def test_its_files_open_in_other_commands(shell: Shell):
     held_out = str(few_held_out())
     said = await shell.run(
         *("simulate", "--users", "3", "--examples", "5", "--rounds", "1", "--held-out", held_out, "--out", "out"),
-        *("--include", "replay", "--record", "whole.jsonl"),
+        *("--include", "replay", "--record", "whole.jsonl", "--train-on", "all", "--no-predictions"),
     )
     assert "completed" in said
+    assert "% arithmetic" in said
     report = json.loads((shell.folder / "out" / "report.json").read_text())
     assert report["status"] == "completed"
     assert (shell.folder / "out" / "inference.onnx").exists()

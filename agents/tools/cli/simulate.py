@@ -45,7 +45,7 @@ from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.tools.simulation.devices import FLEETS
 from fedbus.agents.tools.simulation.engine_choice import torch_device
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, needs_predictions, simulate
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.process.files import temporary_folder
@@ -101,6 +101,14 @@ def simulate_command(
         str | None,
         typer.Option("--device", help="Processor that trains: cuda, cuda:N, mps or cpu. It implies --engine torch."),
     ] = None,
+    no_predictions: Annotated[
+        bool,
+        typer.Option(
+            "--no-predictions",
+            help="With --train-on all, do not predict the users' examples before their training. That is faster and "
+            "gives the same model, but no accuracy on these examples.",
+        ),
+    ] = False,
     recording: RecordingFile = None,
     out: OutFolder = None,
     include: IncludedObjects = "summary",
@@ -116,7 +124,9 @@ def simulate_command(
     """
     outputs = Outputs.checked(out, recording, include)
     torch_device(engine, device, devices)
-    how = SimulationOptions(workers, devices, together=together, engine=engine, device=device)
+    how = SimulationOptions(
+        workers, devices, together=together, engine=engine, device=device, predictions=not no_predictions
+    )
     run = valid_token(name or new_run_name("simulation"))
     choice = round_to_start_from(from_run, from_round, config_file)
     with temporary_folder("simulate") as folder:
@@ -162,6 +172,8 @@ def simulate_and_write(
 ) -> None:
     """Simulate a run with a progress bar, print its summary, and write the outputs. Exit with 1 if it failed."""
     print_notices(without_waiting(start_notices(file, copies.objects if copies else None, is_simulated=True)))
+    if not options.predictions and (reason := needs_predictions(file.config)):
+        errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
     with _progress(file.config.rounds) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
         simulated = simulate(run, file.config, file.sources, chosen, copies)
@@ -203,6 +215,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     await make_report(bus, run, out, users=await _held_back_results(simulated, workers))
     if norms := _norms_to_clip(simulated):
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
+    console.print(f"simulated in {simulated.time_shares}", soft_wrap=True)
     for path in paths:
         console.print(str(path), soft_wrap=True)
 

@@ -38,6 +38,7 @@ from fedbus.agents.tools.simulation.devices_by_name import open_fleet
 from fedbus.agents.tools.simulation.engine_choice import torch_device
 from fedbus.agents.tools.simulation.learner import EngineLearner, ManyUsersLearner, RunData
 from fedbus.agents.tools.simulation.run import Restart, SimulatedRun
+from fedbus.agents.tools.simulation.time_shares import TimeShares
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
@@ -76,6 +77,7 @@ class SimulationOptions:
         engine: ``onnxruntime`` or ``torch``, which trains users together and in one process. Default: torch only if
             there is a device.
         device: the processor on which torch trains, such as ``cuda``. Default: ``cpu``.
+        predictions: False skips the prediction of the users' examples, unless the run needs it (``needs_predictions``).
         train: a function that trains the users instead of the model's engine.
         own_data: whether ``train`` has its own data. Users then have no examples, and the log has no
             events about single users.
@@ -90,6 +92,7 @@ class SimulationOptions:
     together: bool = False
     engine: str | None = None
     device: str | None = None
+    predictions: bool = True
     train: TrainUser | None = None
     own_data: bool = False
     restarts: Sequence[Restart] = ()
@@ -98,11 +101,12 @@ class SimulationOptions:
 
 @dataclass(frozen=True)
 class SimulatedBus:
-    """The events and objects of a simulated run."""
+    """The events and objects of a simulated run, and what the cores did."""
 
     started: RunStarted
     finished: RunFinished
     bus: MemoryBus
+    time_shares: TimeShares
 
 
 def simulate(
@@ -142,6 +146,7 @@ def simulate(
     simulated = Simulated(
         devices=devices[:500] if isinstance(devices, str) else type(devices).__name__,
         has_reports=options.train is None or config.protection is None,
+        has_predictions=options.predictions or bool(needs_predictions(config)),
     )
     log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
     if options.own_data:
@@ -179,7 +184,7 @@ def simulate(
             has_data=not options.own_data,
             restarts=options.restarts,
         )
-        return SimulatedBus(started, simulation.finish(), bus)
+        return SimulatedBus(started, simulation.finish(), bus, crew.time_shares())
 
 
 def check_workers(workers: int | None) -> None:
@@ -192,6 +197,13 @@ def check_workers(workers: int | None) -> None:
         raise SimulationRefusedError(
             f"workers is a whole number from 1, not {workers!r}", hint="leave it out for one worker on each core"
         )
+
+
+def needs_predictions(config: RunConfig) -> str:
+    """Return why a run cannot skip the prediction of its users' examples, or an empty text if it can."""
+    if config.steps.select != "all":
+        return "the run trains on misclassified examples, and not on all (--train-on)"
+    return "" if config.protection is None else "the clients of a protected run report their accuracy"
 
 
 def _needs_time(config: RunConfig) -> bool:

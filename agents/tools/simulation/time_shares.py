@@ -88,5 +88,5 @@ class TimeShares:
     def __str__(self) -> str:
         return (
             f"{self.seconds:.1f} s on {self.cores} core{'s' * (self.cores > 1)}: {self.arithmetic:.0%} arithmetic, "
-            f"{self.tasks:.0%} other client work, {self.server:.0%} server, {self.idle:.0%} idle"
+            f"{self.tasks:.0%} other client work, {self.server:.0%} server, {self.idle:.0%} idle or other programs"
         )

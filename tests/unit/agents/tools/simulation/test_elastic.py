@@ -96,6 +96,8 @@ def test_a_mailbox_has_the_last_value_of_either_side(monkeypatch: pytest.MonkeyP
 
 def test_the_shares_of_all_processes_add_up_to_the_time_of_the_cores():
     shares = TimeShares.of(5.0, 2, [CpuSeconds(0.0, 0.0, 1.0), CpuSeconds(3.0, 4.0, 4.0), CpuSeconds(3.0, 4.0, 4.5)])
-    assert str(shares) == "5.0 s on 2 cores: 60% arithmetic, 20% other client work, 15% server, 5% idle"
+    assert (
+        str(shares) == "5.0 s on 2 cores: 60% arithmetic, 20% other client work, 15% server, 5% idle or other programs"
+    )
     with_threads = TimeShares.of(1.0, 1, [CpuSeconds(3.0, 3.5, 4.0)])
     assert (with_threads.arithmetic, with_threads.idle) == (0.75, 0.0)

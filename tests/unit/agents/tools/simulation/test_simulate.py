@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -18,17 +19,27 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.protection import ProtectionSpec
+from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, QuorumSpec, RunConfig, StragglerSpec
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError, UserTask
 from fedbus.agents.tools.simulation.devices import FleetSpec, SimulatedFleet
-from fedbus.agents.tools.simulation.learner import Vector
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError, simulate
+from fedbus.agents.tools.simulation.learner import EngineLearner, Vector
+from fedbus.agents.tools.simulation.simulate import (
+    SimulatedBus,
+    SimulationOptions,
+    SimulationRefusedError,
+    needs_predictions,
+    simulate,
+)
 from fedbus.bus.schemas.payload import Payload
 from tests.builders import config as run_config
 from tests.small_data import sources
+
+ON_ALL = run_config().training.model_copy(update={"select": "all", "batch_size": 5})
 
 
 def small(**changes: object) -> RunConfig:
@@ -61,6 +72,42 @@ def test_the_number_of_workers_changes_no_bit_of_the_model(monkeypatch: pytest.M
     assert [type(data) for data in events_of(alone, Payload)] == [
         type(data) for data in events_of(with_workers, Payload)
     ]
+
+
+def test_a_worker_evaluates_beside_rounds_that_stay_in_this_process(monkeypatch: pytest.MonkeyPatch):
+    config, here = small(users=1, rounds=4, training=ON_ALL), []
+    alone = simulated(config)
+    scores = EngineLearner.scores
+    monkeypatch.setattr(EngineLearner, "scores", lambda learner, model: here.append(model) or scores(learner, model))
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
+    beside = simulated(config, workers=2)
+    assert events_of(beside, ModelEvaluated) == events_of(alone, ModelEvaluated)
+    assert len(here) == (2 if sys.platform == "linux" else 5)
+    shares = beside.time_shares
+    assert min(shares.arithmetic, shares.tasks, shares.server) > 0
+    assert shares.arithmetic + shares.tasks + shares.server + shares.idle == pytest.approx(1)
+
+
+@pytest.mark.parametrize("together", [False, True])
+def test_a_run_without_predictions_has_the_same_model_and_replays(together: bool):
+    config = small(users=2, rounds=1, training=ON_ALL)
+    run = simulated(config, together=together, predictions=False, keeps_updates=True)
+    assert run.finished == simulated(config, together=together).finished
+    assert [data.metrics.predictions for data in events_of(run, UpdateSubmitted)] == [(), ()]
+    assert not run.started.simulated.has_predictions
+    events = list(run.bus.log)
+    assert replay_run(events, run.bus.objects.contents).differences == []
+    # The same updates are invalid in a run that claims to predict.
+    claims = run.started.model_copy(update={"simulated": Simulated()})
+    events[0] = replace(events[0], event=events[0].event.model_copy(update={"data": claims}))
+    assert "predictions is 5 for this task" in str(replay_run(events, run.bus.objects.contents).differences)
+
+
+def test_a_run_that_needs_predictions_makes_them():
+    run = simulated(small(users=1, rounds=1), predictions=False)
+    assert run.started.simulated.has_predictions
+    assert [len(data.metrics.predictions) for data in events_of(run, UpdateSubmitted)] == [5]
+    assert "protected" in needs_predictions(small(training=ON_ALL, protection=ProtectionSpec(epsilon=8)))
 
 
 @pytest.mark.parametrize("changes", [{}, {"clip_to_median": 0.5}, {"strategy": "fedadam"}, {"strategy": "median"}])
