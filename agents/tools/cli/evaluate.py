@@ -26,8 +26,9 @@ def evaluate(
         list[Path],
         typer.Option(
             "--model",
-            help="Model to compare; give this option twice. An ONNX file of fedbus model export or an artifact folder. "
-            "With --artifacts also a folder in Hugging Face format, or a file of parameters (.f32 or .safetensors).",
+            help="Model to compare; give this option twice. An artifact folder, or an exported ONNX file of an image "
+            "model. With --artifacts also a folder in Hugging Face format, or a file of parameters (.f32 or "
+            ".safetensors).",
         ),
     ],
     data: Annotated[Path, typer.Option("--data", help="Dataset folder, or a file of examples with labels.")],

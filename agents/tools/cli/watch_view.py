@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.events import Progress
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import name_of
-from fedbus.agents.core.views.metric import Metric, epsilon_text, metric_by, metric_of
+from fedbus.agents.core.views.metric import epsilon_text, metric_by, metric_of
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
@@ -88,7 +88,8 @@ class RunPicture:
         head = self._head(options.max_width, plain=is_plain(options))
         rounds, work, latest = _rounds(self.view), _work(self.view), _latest(self.latest)
         if options.max_width >= WIDE:
-            return frame(console, options, self.height, head, [rounds], [work, latest], TABLE_WIDTH)
+            width = TABLE_WIDTH + (0 if self.view.criterion == Criterion() else 1 + len(BEST))
+            return frame(console, options, self.height, head, [rounds], [work, latest], width)
         return frame(console, options, self.height, head, [rounds, work, latest])
 
     def _head(self, width: int, *, plain: bool) -> Iterator[RenderableType]:
@@ -237,7 +238,7 @@ def _chart_of(criterion: Criterion, scores: Sequence[Score], width: int, *, plai
 def _rounds(view: RunView) -> Listing:
     """Return a table of the newest finished rounds, with the base model on top if all of them fit.
 
-    ``BEST`` marks the best model.
+    ``BEST`` marks the best model. A criterion other than the accuracy takes the place of the loss.
     """
     base, best, own = view.base, view.best, view.own_accuracy
     metric = metric_of(task_type_of(view), is_protected=view.is_protected)
@@ -249,31 +250,39 @@ def _rounds(view: RunView) -> Listing:
     if base is None or not ended:
         return Listing(0, lambda height: Group())
 
+    second = Criterion("loss") if view.criterion == Criterion() else view.criterion
+
+    def scores(number: int, score: Score) -> tuple[str, ...]:
+        value = second.value(score)
+        texts = [metric.text(score.value), "" if value is None else metric_by(second).text(value)]
+        if number == marked:
+            texts[second == view.criterion] = BEST + texts[second == view.criterion]
+        return *metric.cells(own.get(number), texts[0], score.mean_absolute_error), texts[1]
+
+    def row(round_: RoundView) -> tuple[str, ...]:
+        if round_.evaluation:
+            return _round_cells(round_, scores(round_.number, round_.evaluation.updated))
+        return _round_cells(
+            round_, (*metric.cells(own.get(round_.number), "failed" * (round_.phase == "failed"), None), "")
+        )
+
     def draw(height: int) -> RenderableType:
         newest = islice((round_ for round_ in reversed(view.rounds.values()) if round_.ended), height - 1)
-        rows = [
-            _round_cells(round_, metric, own.get(round_.number), is_best=round_.number == marked) for round_ in newest
-        ][::-1]
+        rows = list(map(row, newest))[::-1]
         if len(rows) < height - 1:
-            quality = f"{BEST if marked == 0 else ''}{metric.text(base.value)}"
-            cells = metric.cells(own.get(0), quality, base.mean_absolute_error)
-            rows.insert(0, ("base", *cells, f"{base.loss:.3f}", "", "", ""))
-        headings = ("round", *metric.headings(noun_of(view)), "loss", count, "updates", "seconds")
+            rows.insert(0, ("base", *scores(0, base), "", "", ""))
+        name = CLASS_MEASURES.get(second.measure, second.measure)
+        headings = ("round", *metric.headings(noun_of(view)), name, count, "updates", "seconds")
         return _table(columns([headings, *rows], ">" * len(headings)))
 
     return Listing(2 + ended, draw, least=2)
 
 
-def _round_cells(round_: RoundView, metric: Metric, own: float | None, *, is_best: bool) -> tuple[str, ...]:
-    score = round_.evaluation.updated if round_.evaluation else None
-    quality = "failed" if round_.phase == "failed" else ""
-    if score:
-        quality = f"{BEST if is_best else ''}{metric.text(score.value)}"
+def _round_cells(round_: RoundView, scores: Sequence[str]) -> tuple[str, ...]:
     spent = epsilon_text(round_.privacy.epsilon) if round_.privacy else ""
     return (
         str(round_.number),
-        *metric.cells(own, quality, score.mean_absolute_error if score else None),
-        f"{score.loss:.3f}" if score else "",
+        *scores,
         spent if round_.is_masked else str(round_.trained_images),
         f"{round_.counted}/{round_.users}",
         f"{round_.seconds:.1f}" if round_.seconds is not None else "",

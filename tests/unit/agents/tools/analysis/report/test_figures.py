@@ -103,7 +103,7 @@ def test_views_lists_and_reports_agree_on_the_best_round(recorded_run, best_by, 
     assert best_model(listed).endswith(f"{value}, round {number}")
     assert any(line.startswith(f"best: round {number}") and value in line for line in results_in_words(report))
     assert f"best {value.split()[-1]}" in printed(summary_table(report))
-    assert value.split()[-1] in printed(RunPicture(view, view.last_at, 40))
+    assert f"best {value.split()[-1]}" in printed(RunPicture(view, view.last_at, 40))
 
 
 def test_the_result_of_a_run_with_a_stop_rule_is_that_of_the_report_half(recorded_run):
