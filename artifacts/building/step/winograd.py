@@ -89,5 +89,5 @@ def _powers(count: int) -> NDArray[np.float64]:
     return np.vstack([np.vander(_POINTS, count, increasing=True), np.eye(count)[-1]])
 
 
-def _on_both_axes(matrix: NDArray[np.float64]) -> Tensor:
+def _on_both_axes(matrix: NDArray[np.floating]) -> Tensor:
     return torch.tensor(np.kron(matrix, matrix).tolist())
