@@ -356,7 +356,9 @@ def signature(function: Callable[..., object]) -> str:
 
 def _methods(kind: type) -> Iterator[tuple[str, str, Any]]:
     """Yield the name, signature and function of each public method and property. Properties have no signature."""
-    for name, member in vars(kind).items():
+    # Private base classes have no section of their own.
+    owners = [kind, *(base for base in kind.__bases__ if base.__name__.startswith("_"))]
+    for name, member in (item for owner in owners for item in vars(owner).items()):
         function = member.fget if isinstance(member, property) else getattr(member, "__func__", member)
         if not name.startswith("_") and inspect.isfunction(function) and OLD_NAME not in (function.__doc__ or ""):
             yield name, "" if isinstance(member, property) else signature(function), function

@@ -18,26 +18,60 @@ from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame
 from fedbus.agents.tools.analysis.text_tables import as_html, as_latex, as_markdown
 from fedbus.agents.tools.experiments import comparison as comparisons
-from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds
+from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds, runs_of
 from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, simulate_runs
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, notices_of
+from fedbus.agents.tools.experiments.measures import FINAL, Metrics, measures_of
+from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, Speed, notices_of
+from fedbus.agents.tools.experiments.plotted import Plotted, of_sweep
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_tables
-from fedbus.agents.tools.experiments.scores import Measure, choose_measure
+from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import RUNS
-from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of
+from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of, with_changes
 from fedbus.bus.process.files import temporary_folder
 from fedbus.results import RunFailedError
 from fedbus.run_settings import Settings, run_of_arguments, warn_of, with_sources
 
 if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
     from fedbus.datasets import Dataset, SuggestedModel
 
 Watch = Callable[[str], object]
 Method = str | Mapping[str, Any] | type
 
 
-class Sweep:
+class _Experiment:
+    """Results that can be drawn."""
+
+    _plotted: Plotted
+
+    def plot(
+        self,
+        path: str | os.PathLike[str] | None = None,
+        *,
+        metric: str = "accuracy",
+        x: Literal["rounds", "megabytes", "seconds"] = "rounds",
+        only: Sequence[str] = (),
+    ) -> Figure:
+        """Return the matplotlib figure of ``fedbus plot``: curves with bands, or a bar for each user.
+
+        Args:
+            path: File to write it to, as PDF, SVG or PNG.
+            metric: A score such as ``loss`` or ``recall:fraud`` for curves, or ``users`` for bars.
+            x: The horizontal axis of curves.
+            only: Names of the curves or panels to draw. Default: all.
+
+        Raises:
+            FedbusError: The runs lack the metric, or the figure would have too many curves or panels.
+        """
+        # Imported here, because matplotlib loads slowly.
+        from fedbus.agents.tools.experiments.figure import draw
+
+        return draw(self._plotted, path, metric=metric, x=x, only=only)
+
+
+class Sweep(_Experiment):
     """The results of a sweep. Notebooks display them as a table.
 
     Attributes:
@@ -45,8 +79,10 @@ class Sweep:
         problems: Why runs failed, by their names.
     """
 
-    def __init__(self, results: SweepResults, problems: Mapping[str, str], metric: Measure = "final") -> None:
-        self._results, self._metric = results, metric
+    def __init__(self, results: SweepResults, problems: Mapping[str, str]) -> None:
+        self._results, planned = results, results.sweep
+        scores = [results.finished(entry) for entry in planned.entries]
+        self._plotted = of_sweep([each.name for each in planned.dimensions], planned.columns, planned.entries, scores)
         self.digest = results.digest
         self.problems = dict(problems)
 
@@ -54,7 +90,7 @@ class Sweep:
         return f"<Sweep: {len(self._results.scores)} runs, {len(self.problems)} failed>"
 
     def _repr_html_(self) -> str:
-        return as_html(text_table(self._results, self._metric))
+        return as_html(text_table(self._results))
 
     def table(self) -> Any:
         """Return a data frame of pandas or polars, with a row for each combination of settings.
@@ -74,36 +110,51 @@ class Sweep:
         """
         return as_frame(self._results.run_table(typed=True))
 
-    def markdown(self, metric: Measure | None = None) -> str:
-        """Return the table as Markdown. With ``columns``, its cells show one metric; by default that of the sweep."""
-        return as_markdown(text_table(self._results, metric or self._metric))
+    def curves(self) -> Any:
+        """Return a data frame of pandas or polars, with the costs so far and the scores for each round of each run.
 
-    def latex(self, metric: Measure | None = None) -> str:
+        Raises:
+            PackageMissingError: Neither pandas nor polars is installed.
+        """
+        return as_frame(self._results.curve_table(typed=True))
+
+    def markdown(self, metric: Metrics = None) -> str:
+        """Return the table as Markdown. It shows one metric or several; by default those of the sweep."""
+        return as_markdown(text_table(self._showing(metric)))
+
+    def latex(self, metric: Metrics = None) -> str:
         """Return the table as LaTeX, for the package booktabs. ``metric`` is that of ``markdown``."""
-        return as_latex(text_table(self._results, metric or self._metric))
+        return as_latex(text_table(self._showing(metric)))
 
-    def write(self, folder: str | os.PathLike[str], metric: Measure | None = None) -> list[Path]:
+    def write(self, folder: str | os.PathLike[str], metric: Metrics = None) -> list[Path]:
         """Write the tables as CSV, Markdown and LaTeX into a folder, and return their paths.
 
         Raises:
             FedbusError: The folder has a file with the name of a table that no sweep has written.
         """
-        return write_tables(self._results, Path(folder), metric or self._metric)
+        return write_tables(self._showing(metric), Path(folder))
+
+    def _showing(self, metric: Metrics) -> SweepResults:
+        results = self._results
+        if not (measures := measures_of(metric)):
+            return results
+        choose_measure(measures, [[*results.scores.values()]], _ignore)
+        return replace(results, sweep=replace(results.sweep, measures=measures))
 
 
-class Comparison:
+class Comparison(_Experiment):
     """The result of a comparison of A and B.
 
     Attributes:
         verdict: The result as a sentence.
-        mean: Mean difference B minus A. Accuracies are fractions of 1.
+        mean: Mean difference B minus A. Accuracies are fractions of 1. It is NaN if a run missed its target.
         low, high: Ends of the 95% confidence interval of the mean, or None with fewer than three seeds.
         notes: What a reader of the result has to know, as sentences.
         problems: Why runs failed, by their names. Their seeds do not count.
     """
 
     def __init__(self, comparison: comparisons.Comparison, problems: Mapping[str, str] = MappingProxyType({})) -> None:
-        self._comparison = comparison
+        self._comparison, self._plotted = comparison, Plotted({"": comparison.methods})
         difference = comparison.difference
         self.verdict, self.notes, self.problems = comparison.verdict, comparison.notes, dict(problems)
         if problems:
@@ -115,32 +166,35 @@ class Comparison:
         return f"<Comparison: {self.verdict}>"
 
     def table(self) -> Any:
-        """Return a data frame of pandas or polars, with the results of both methods for each seed.
+        """Return a data frame of pandas or polars, with the results of both methods and their baselines for each seed.
 
         Raises:
             PackageMissingError: Neither pandas nor polars is installed.
         """
         columns: dict[str, type] = {"seed": int, "a": float, "b": float, "difference": float}
-        return as_frame(ResultTable(columns, self._comparison.values()))
+        columns |= {side.name.lower().replace(" ", "_"): float for side in self._comparison.baselines}
+        rows = zip(self._comparison.values(), self._comparison.central_values(), strict=True)
+        return as_frame(ResultTable(columns, [(*row, *central) for row, central in rows]))
 
 
-class CrossValidation:
+class CrossValidation(_Experiment):
     """The results of all folds. Print it for a summary.
 
     Attributes:
-        mean: Mean over the folds of the last round's accuracy (a fraction of 1) or R².
+        mean: Mean over the folds of the first metric: by default the last round's accuracy (a fraction of 1) or R².
         deviation: Standard deviation over the folds, or None if only one has finished.
         problems: Why runs failed, by their names. Their folds do not count.
     """
 
     def __init__(self, results: FoldResults, problems: Mapping[str, str]) -> None:
-        spread = results.spread
-        assert spread is not None
+        if (spread := results.spread) is None:
+            raise RunFailedError("; a run failed: ".join(["no fold has the metric", *problems.values()][:2]))
+        self._plotted = Plotted({"": results.methods}, "folds")
         self._results, self.problems = results, dict(problems)
         self.mean, self.deviation = spread.mean, spread.deviation
 
     def __repr__(self) -> str:
-        return f"<CrossValidation: {self._results.summary}>"
+        return f"<CrossValidation: {'; '.join(self._results.summaries)}>"
 
     def table(self) -> Any:
         """Return a data frame of pandas or polars, with the held-out users and the result of each fold.
@@ -157,7 +211,8 @@ def sweep(
     *,
     out: str | os.PathLike[str] | None = None,
     short: bool = False,
-    metric: Measure | None = None,
+    metric: Metrics = None,
+    central: bool = False,
     data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     workers: int | None = None,
@@ -174,13 +229,14 @@ def sweep(
         out: Folder for the recordings. Runs that it has are not simulated again, so the same call continues a sweep
             that was interrupted. Without it, no recordings are kept.
         short: Use the settings in ``[short]`` of the sweep file.
-        metric: What a table with ``columns`` shows: ``final``, ``best``, ``late``, ``loss`` or ``users``, as for
-            ``fedbus.compare``.
+        metric: What the table shows: one name or several, as for ``fedbus.compare``.
+        central: Add the baseline: the same model, trained on the examples of all users in one place.
         data: The result of ``fedbus.prepare``, as for ``fedbus.simulate``.
         model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
         workers: Largest number of worker processes. By default, there is one for each core.
         watch: Called with a line about each run that ends, for instance ``print``.
         settings: Settings of all runs, and ``grid``, ``runs``, ``seeds``, ``rows`` and ``columns`` as in a sweep file.
+            ``devices``, ``together``, ``engine`` and ``device`` are those of ``fedbus.simulate``.
 
     Raises:
         RunFileError: A setting does not exist or has an invalid value.
@@ -189,15 +245,15 @@ def sweep(
     """
     if config is not None and (settings or data is not None or model is not None):
         raise TypeError("pass a config or settings, not both")
-    models = DataModels(watch or _ignore)
+    models, changes = DataModels(watch or _ignore), {"metric": metric, CENTRAL: central}
     if isinstance(config, str | os.PathLike):
-        planned = read_sweep_file(Path(config), short=short, models=models)
+        planned = read_sweep_file(Path(config), short=short, models=models, changes=changes)
     else:
         content = with_sources(_with_names(settings), data, model) if config is None else _with_names(config)
-        planned = sweep_of(content, Path(), short=short, models=models)
-    measure = choose_measure(metric, [[run.config for run in planned.runs]], watch or _ignore)
+        planned = sweep_of(with_changes(content, changes), Path(), short=short, models=models)
+    measure = choose_measure(planned.measures, [planned.runs], watch or _ignore)
     progress = simulated_runs(planned.runs_by_seed, out, workers, watch)
-    return Sweep(SweepResults(planned, progress.scores), progress.problems_by_name, measure)
+    return Sweep(SweepResults(planned, progress.scores, measure), progress.problems_by_name)
 
 
 def compare(
@@ -206,7 +262,8 @@ def compare(
     /,
     *,
     seeds: int | Sequence[int] | None = None,
-    metric: Measure | None = None,
+    metric: str | None = None,
+    central: bool = False,
     detect: float | None = None,
     out: str | os.PathLike[str] | None = None,
     data: Dataset | str | os.PathLike[str] | None = None,
@@ -220,21 +277,24 @@ def compare(
         print(fedbus.compare("fedavg", "fedadam", users=20, rounds=5, seeds=10).verdict)
 
     Args:
-        a: A strategy, a mapping with changes to the settings, or a text as for ``fedbus compare``.
+        a: A strategy, ``central``, a mapping with changes to the settings, or a text as for ``fedbus compare``.
         b: The method to compare it with.
         seeds: Number of seeds, or a list of them. Default: 10, or those of a finished sweep. The setting ``seed`` is
             the first one.
         metric: ``final`` (accuracy after the last round), ``best`` (of all rounds), ``late`` (mean of the last ten
             rounds), ``loss`` or ``users`` (mean accuracy of the users on examples that ``held_back`` keeps from
-            training). Default: ``final``, or ``users`` if there are personal models and held-back examples.
+            training). Also ``precision``, ``recall``, ``f1`` and ``auc``, as in ``recall:fraud`` or ``late-f1``, and
+            costs such as ``megabytes-until-0.8``. Default: ``final``, or ``users`` if there are personal models and
+            held-back examples.
+        central: Add the baseline: the same model, trained on the examples of all users in one place.
         detect: Difference for which to estimate the number of seeds, if there is no clear result. Default: 0.005 for
-            accuracies, 0.01 otherwise.
+            accuracies, 1 for costs, 0.01 otherwise.
         out: Folder for the recordings. Runs that it has are not simulated again.
         data: The result of ``fedbus.prepare``, as for ``fedbus.simulate``.
         model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
         workers: Largest number of worker processes. By default, there is one for each core.
         watch: Called with a line about each run that ends, for instance ``print``.
-        settings: Settings of both methods.
+        settings: Settings of both methods, also ``devices``, ``together``, ``engine`` and ``device``.
 
     Raises:
         RunFileError: A setting does not exist or has an invalid value.
@@ -244,7 +304,13 @@ def compare(
     options = with_sources(_with_names(settings), data, model)
     methods, first = (_changes(a), _changes(b)), options.pop("seed", None)
     planned = comparisons.plan_comparison(
-        methods, options, seeds=seeds, first_seed=first, measure=metric, report=watch or _ignore
+        methods,
+        options,
+        seeds=seeds,
+        first_seed=first,
+        measures=measures_of(metric),
+        central=central,
+        report=watch or _ignore,
     )
     progress = simulated_runs(planned.runs, out, workers, watch, planned.earlier_folders)
     result = replace(planned, scores=progress.scores, detect=detect)
@@ -258,6 +324,8 @@ def cross_validate(
     /,
     *,
     folds: int | Literal["users"] = DEFAULT_FOLDS,
+    metric: Metrics = None,
+    central: bool = False,
     data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     out: str | os.PathLike[str] | None = None,
@@ -273,22 +341,29 @@ def cross_validate(
     Args:
         config: A run file, or all settings at once, as for ``fedbus.simulate``.
         folds: Number of folds, or ``"users"`` to hold out one user at a time.
+        metric: What to measure: one name or several, as for ``fedbus.compare``.
+        central: Add the baseline: the same model, trained on the examples of all users in one place.
         data: The result of ``fedbus.prepare``, or its folder. The folds have the users of both of its parts.
         model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
         out: Folder for the recordings. Runs that it has are not simulated again.
         workers: Largest number of worker processes. By default, there is one for each core.
         watch: Called with a line about each run that ends, for instance ``print``.
-        settings: Settings of all runs.
+        settings: Settings of all runs, also ``together``, ``engine`` and ``device``.
 
     Raises:
         RunFailedError: All runs failed.
         FedbusError: A setting is invalid, the data name no users or too few, or only one user has some class.
     """
+    wanted, speed = (
+        measures_of(metric),
+        Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings}),
+    )
     file = run_of_arguments(config, settings, data, model)
     with temporary_folder("folds") as folder:
-        planned = plan_folds(file, folds, folder)
-        progress = simulated_runs([fold.run for fold in planned], out, workers, watch)
-    return CrossValidation(FoldResults(planned, progress.scores), progress.problems_by_name)
+        planned = plan_folds(file, folds, folder, speed=speed, central=central)
+        choose_measure(wanted or [FINAL], [runs_of(planned)], watch or _ignore)
+        progress = simulated_runs(runs_of(planned), out, workers, watch)
+    return CrossValidation(FoldResults(planned, progress.scores, wanted), progress.problems_by_name)
 
 
 def simulated_runs(

@@ -34,6 +34,8 @@ async def test_a_killed_sweep_continues_and_ends_with_the_same_models(shell: She
     assert [run["state"] for run in state["entries"][0]["runs"]] == ["done", "done"]
     again = await shell.run("sweep", "paper.toml")
     assert digest_in(again) == digest_in(continued)
+    await shell.run("plot", "paper.toml", "--metric", "f1", "--x", "megabytes")
+    assert (shell.folder / "figure.pdf").read_bytes().startswith(b"%PDF")
 
 
 async def test_ctrl_c_ends_a_comparison_with_the_finished_seeds_and_keeps_them(shell: Shell):
@@ -67,4 +69,4 @@ async def test_a_sweep_does_not_begin_if_its_tables_would_replace_another_file(s
 async def test_mistakes_are_explained(shell: Shell):
     assert "is not a strategy, a change or a file" in await shell.run("compare", "fedavg", "fedavgg", code=1)
     assert "has no setting proxima" in " ".join((await shell.run("compare", "fedavg", "proxima=1", code=1)).split())
-    assert "--metric is final, best, loss, late" in await shell.run("sweep", "x.toml", "--metric", "speed", code=2)
+    assert "use final, best, late" in await shell.run("sweep", "x.toml", "--metric", "speed", code=2)

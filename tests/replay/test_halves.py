@@ -14,6 +14,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
+from fedbus.agents.tools.experiments.measures import BEST
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, complete, simulate
 from fedbus.bus.recording.files import Recording, load_recording, record
@@ -52,8 +53,8 @@ def test_the_best_score_of_a_run_is_that_on_the_other_half(path: Path) -> None:
     assert best is not None
     assert best.halves is not None
     scores = read_scores(path)
-    assert scores.best == best.halves.report.accuracy
-    assert scores.best_is_independent
+    assert scores.of(BEST) == best.halves.report.accuracy
+    assert scores.is_independent(BEST)
 
 
 def test_a_recording_with_or_without_halves_is_accepted(path: Path) -> None:

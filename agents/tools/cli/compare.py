@@ -11,19 +11,22 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import simulate_and_show
+from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.run_options import fit_to_data, with_counts
-from fedbus.agents.tools.cli.shared_options import Workers
-from fedbus.agents.tools.cli.sweep import measure_of
+from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
 from fedbus.agents.tools.experiments.comparison import Comparison, plan_comparison
+from fedbus.agents.tools.experiments.measures import measures_of
+from fedbus.agents.tools.experiments.planned_run import Speed
+from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import MEASURES
+from fedbus.agents.tools.experiments.shown import for_rare_class
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS
 
 METHOD = (
-    'a strategy (fedavgm), changes ("proximal=0.1 epochs=2"), a run file, FILE.toml:ENTRY of a sweep, or its folder'
+    'a strategy (fedavgm), central, changes ("proximal=0.1 epochs=2"), a run file, FILE.toml:ENTRY of a sweep, '
+    "or its folder"
 )
 
 
@@ -38,26 +41,23 @@ def compare(
     first_seed: Annotated[
         int | None, typer.Option("--seed", min=0, max=2**31, help="The first seed. The others follow it. Default: 0.")
     ] = None,
-    metric: Annotated[
-        str | None,
-        typer.Option(
-            "--metric",
-            help=f"What to compare: {', '.join(MEASURES)}. All but loss are accuracies. Default: final, or users with "
-            "personal models and --held-back.",
-        ),
-    ] = None,
+    metric: MetricNames = None,
+    central: Central = False,
     detect: Annotated[
         float | None,
         typer.Option(
             "--detect",
             min=0.0001,
-            help="Difference for which to estimate the number of seeds, in points, or in the unit of the loss or R².",
+            help="Difference for which to estimate the number of seeds, in points or in the unit of the first metric.",
         ),
     ] = None,
     out: Annotated[
         Path, typer.Option("-o", "--out", help="Folder for the recordings. Runs that it has are not repeated.")
     ] = EXPERIMENTS / "compare",
     workers: Workers = None,
+    together: Together = False,
+    engine: Engine = None,
+    device: Device = None,
     **options: Any,
 ) -> None:
     """Compare two methods: simulate both with the same seeds, and print the difference with its 95% interval.
@@ -65,11 +65,18 @@ def compare(
     The same seed gives both methods the same users, examples and order. Other options apply to both. Ctrl-C ends the
     comparison with the seeds that have finished.
     """
-    wanted = measure_of(metric)
-    given = with_counts(fit_to_data(given_settings(options)))
+    wanted = measures_of(metric)
+    given = {**with_counts(fit_to_data(given_settings(options))), **Speed(together, engine, device).given()}
     planned = plan_comparison(
-        (first, second), given, seeds=seeds, first_seed=first_seed, measure=wanted, report=print_progress
+        (first, second),
+        given,
+        seeds=seeds,
+        first_seed=first_seed,
+        measures=wanted,
+        central=central,
+        report=print_progress,
     )
+    check_methods(out)
     for letter, side in (("A", planned.first), ("B", planned.second)):
         console.print(f"{letter}: {side.name}", soft_wrap=True)
     recordings = RunRecordings(out / RUNS, *planned.earlier_folders)
@@ -77,16 +84,22 @@ def compare(
         planned.runs, recordings, workers, lambda state: _so_far(replace(planned, scores=state.scores))
     )
     result = replace(planned, scores=state.scores)
-    if result.pairs:
-        _print(replace(result, detect=detect and detect / (100 if result.metric.is_percentage else 1)))
-    else:
-        errors.print(result.why_no_pairs, soft_wrap=True)
+    write_methods(out, result.methods, "seeds")
+    further = wanted[1:] if wanted else for_rare_class(result.finished)
+    shown = [result, *(replace(result, measure=measure) for measure in further)]
+    for each in shown:
+        if each is not result:
+            console.print()
+        if each.pairs:
+            _print(replace(each, detect=detect / each.unit.factor) if detect and each is result else each)
+        else:
+            errors.print(each.why_no_pairs, soft_wrap=True)
     if state.problems:
         errors.print(f"{number_of(len(state.problems), 'runs')} failed", soft_wrap=True)
     if interrupted:
         errors.print("interrupted; the same command simulates the other seeds")
         raise typer.Exit(INTERRUPTED)
-    if state.problems or not result.pairs:
+    if state.problems or not all(each.pairs for each in shown):
         raise typer.Exit(1)
 
 
@@ -95,9 +108,12 @@ def _so_far(comparison: Comparison) -> str:
 
 
 def _print(comparison: Comparison) -> None:
-    headings = ("seed", "A", "B", "B - A")
-    console.print(ruled_table(headings, comparison.texts(), ">", title=comparison.metric.name, title_justify="left"))
+    headings = ("seed", "A", "B", "B - A", *(side.name for side in comparison.baselines))
+    console.print(comparison.measure.name(comparison.metric), soft_wrap=True, style="italic")
+    console.print(ruled_table(headings, comparison.texts(), ">"))
     console.print(f"mean difference: {comparison.interval}", soft_wrap=True)
+    for line in comparison.central_means:
+        console.print(line, soft_wrap=True)
     for note in comparison.notes:
         console.print(note, soft_wrap=True)
     console.print(comparison.verdict, soft_wrap=True)

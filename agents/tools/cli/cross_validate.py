@@ -9,16 +9,20 @@ import typer
 
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import simulate_and_show
+from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_options import ConfigFile, run_of_command
-from fedbus.agents.tools.cli.shared_options import Workers
+from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.simulate import Devices
-from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds
+from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds, runs_of
+from fedbus.agents.tools.experiments.measures import FINAL, LOSS, measures_of
+from fedbus.agents.tools.experiments.planned_run import CENTRAL, Speed
+from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.scores import common_metric
+from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.wording import some_of
@@ -32,10 +36,15 @@ def cross_validate(
             "--folds", metavar=f"NUMBER|{EACH_USER}", help=f"Number of folds. {EACH_USER} holds out one user at a time."
         ),
     ] = str(DEFAULT_FOLDS),
+    metric: MetricNames = None,
+    central: Central = False,
     out: Annotated[
         Path, typer.Option("-o", "--out", help="Folder for the recordings. Runs that it has are not repeated.")
     ] = EXPERIMENTS / "cross-validate",
     workers: Workers = None,
+    together: Together = False,
+    engine: Engine = None,
+    device: Device = None,
     devices: Devices = None,
     config_file: ConfigFile = None,
     **options: Any,
@@ -44,31 +53,46 @@ def cross_validate(
 
     The folds have the users of --data and of its held-out part. Exit with 1 if a run failed.
     """
+    wanted, speed = measures_of(metric), Speed(together, engine, device)
     file = run_of_command(options, config_file)
+    check_methods(out)
     with temporary_folder("folds") as folder:
         with progress_bar("writing folds") as show:
-            planned = plan_folds(file, folds, folder, devices=devices or "", progress=show)
+            planned = plan_folds(
+                file, folds, folder, devices=devices or "", speed=speed, central=central, progress=show
+            )
         count = sum(len(fold.held_out) for fold in planned)
         print_progress(f"{len(planned)} folds hold out each of the {count:,} users once")
-        runs = [fold.run for fold in planned]
+        runs = runs_of(planned)
+        choose_measure(wanted or [FINAL], [runs], print_progress)
         state, interrupted = simulate_and_show(
-            runs, RunRecordings(out / RUNS), workers, lambda state: FoldResults(planned, state.scores).summary
+            runs, RunRecordings(out / RUNS), workers, lambda state: FoldResults(planned, state.scores, wanted).summary
         )
+    results = FoldResults(planned, state.scores, wanted)
     if state.scores:
-        _print(FoldResults(planned, state.scores))
+        write_methods(out, results.methods, "folds")
+        _print(results)
     if interrupted:
         errors.print("interrupted; the same command simulates the other folds")
         raise typer.Exit(INTERRUPTED)
     if failed := len(state.problems):
-        errors.print(f"{failed} of {len(planned)} folds failed")
+        errors.print(f"{failed} of {len(runs)} {'runs' if central else 'folds'} failed")
         raise typer.Exit(1)
 
 
 def _print(results: FoldResults) -> None:
     metric = common_metric(results.scores.values())
-    table = ruled_table(("fold", "users who train", "held-out users", "examples", metric.name, "loss"), sides=">><>")
-    for number, trained, _, examples, score, loss in results.table().rows:
-        names = some_of(results.folds[number - 1].held_out, 2)
-        table.add_row(str(number), f"{trained:,}", names, f"{examples:,}", metric.text(score), f"{loss:.3f}")
+    measures = [FINAL, LOSS] if results.measures == [FINAL] else results.measures
+    # Beside many measures, the names of the users would not fit into a terminal.
+    about = ("users who train", "held-out users", "examples") if len(measures) <= 2 else ()
+    headings = ("fold", *about, *(results.name_of(measure, central=False) for measure in measures))
+    table = ruled_table(headings, sides=">><>" if about else ">")
+    for number, (run, held_out, baseline) in enumerate(results.folds, 1):
+        for each in filter(None, (run, baseline)):
+            if scores := results.scores.get(each.digest):
+                facts = (f"{run.config.users:,}", some_of(held_out, 2), f"{scores.held_out:,}")[: len(about)]
+                first = (CENTRAL, *[""] * len(about)) if each.is_central else (str(number), *facts)
+                table.add_row(*first, *(measure.text(scores.of(measure), metric) for measure in measures))
     console.print(table)
-    console.print(results.summary, soft_wrap=True)
+    for line in results.summaries:
+        console.print(line, soft_wrap=True)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Sequence
+from typing import Annotated
 
+import typer
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
 
@@ -15,8 +17,10 @@ from fedbus.agents.tools.cli.interruption import Interruption
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.terminal_layout import bar, clock, is_plain
 from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, RunElsewhere, Step, simulate_runs
+from fedbus.agents.tools.experiments.measures import FORMS, measures_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, notices_of
 from fedbus.agents.tools.experiments.recordings import RunRecordings
+from fedbus.bus.errors import FedbusError
 
 BAR = 24
 """Characters of the progress bar."""
@@ -24,6 +28,29 @@ PER_SECOND = 4
 """How often the display is drawn again."""
 SHOWN = 12
 """Running runs that are shown, so that the display fits into a small terminal."""
+
+
+def _known(names: list[str] | None) -> list[str] | None:
+    try:
+        measures_of(names)
+    except FedbusError as error:
+        raise typer.BadParameter(f"{error.message}: {error.hint}") from None
+    return names
+
+
+MetricNames = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--metric",
+        metavar="NAME",
+        callback=_known,
+        help=f"What to show: {FORMS}. Can be repeated. Default: the accuracy, and more if a class is rare.",
+    ),
+]
+Central = Annotated[
+    bool,
+    typer.Option("--central", help="Add the baseline: the same model, trained on all users' examples in one place."),
+]
 
 
 def simulate_and_show(

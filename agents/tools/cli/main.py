@@ -38,6 +38,7 @@ COMMANDS = {
         "record": "fedbus.agents.tools.cli.record:record",
         "replay": "fedbus.agents.tools.cli.replay:replay",
         "report": "fedbus.agents.tools.cli.report:report",
+        "plot": "fedbus.agents.tools.cli.plot:plot",
         "users": "fedbus.agents.tools.cli.report:users",
         "profile": "fedbus.agents.tools.cli.profile:profile",
         "export": "fedbus.agents.tools.cli.export:export",

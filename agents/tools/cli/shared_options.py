@@ -22,3 +22,19 @@ Workers = Annotated[
     int | None,
     typer.Option("--workers", min=1, max=1024, help="Largest number of worker processes. Default: one per core."),
 ]
+Together = Annotated[
+    bool,
+    typer.Option(
+        "--together",
+        help="Train many users in one call. That is faster for small models, but the last digits of the model differ "
+        "from those of a live run.",
+    ),
+]
+Engine = Annotated[
+    str | None,
+    typer.Option("--engine", help="What trains: onnxruntime (default), or torch, which trains many users in one call."),
+]
+Device = Annotated[
+    str | None,
+    typer.Option("--device", help="Processor that trains: cuda, cuda:N, mps or cpu. It implies --engine torch."),
+]

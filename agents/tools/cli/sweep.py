@@ -13,15 +13,17 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import simulate_and_show
+from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.run_options import print_notices
-from fedbus.agents.tools.cli.shared_options import Workers
-from fedbus.agents.tools.experiments.planned_run import notices_of
+from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
+from fedbus.agents.tools.experiments.measures import Measure
+from fedbus.agents.tools.experiments.planned_run import CENTRAL, Speed, notices_of
+from fedbus.agents.tools.experiments.plotted import sweep_folder
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, check_tables, text_table, write_tables
-from fedbus.agents.tools.experiments.scores import MEASURES, Measure, choose_measure
-from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
+from fedbus.agents.tools.experiments.shown import choose_measure
+from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.state_file import StateWriter
 from fedbus.agents.tools.experiments.sweep_file import Sweep, read_sweep_file
 
@@ -35,15 +37,12 @@ def sweep(
         typer.Option("-o", "--out", help="Folder for the recordings and tables. Default: runs/ and the file's name."),
     ] = None,
     short: Annotated[bool, typer.Option("--short", help="Use the settings under short, for a quick try.")] = False,
-    metric: Annotated[
-        str | None,
-        typer.Option(
-            "--metric",
-            help=f"What a table with columns shows: {', '.join(MEASURES)}. Default: final, or users with personal "
-            "models and held_back.",
-        ),
-    ] = None,
+    metric: MetricNames = None,
+    central: Central = False,
     workers: Workers = None,
+    together: Together = False,
+    engine: Engine = None,
+    device: Device = None,
     dashboard: Annotated[
         bool, typer.Option("--dashboard", help="Serve the results live for a browser on this machine.")
     ] = False,
@@ -53,10 +52,10 @@ def sweep(
 
     If it is interrupted, the same command continues it. Exit with 1 if a run failed.
     """
-    wanted = measure_of(metric)
-    planned = read_sweep_file(file, short=short, models=DataModels(print_progress))
-    measure = choose_measure(wanted, [[run.config for run in planned.runs]], print_progress)
-    folder = out or EXPERIMENTS / f"{file.stem}{'-short' if short else ''}"
+    changes = {"metric": metric, CENTRAL: central, **Speed(together, engine, device).given()}
+    planned = read_sweep_file(file, short=short, models=DataModels(print_progress), changes=changes)
+    measure = choose_measure(planned.measures, [planned.runs], print_progress)
+    folder = out or sweep_folder(file, short=short)
     recordings = RunRecordings(folder / RUNS)
     if dry_run:
         _list(planned, recordings)
@@ -83,14 +82,14 @@ def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: 
         planned.runs_by_seed,
         recordings,
         workers,
-        lambda state: SweepResults(planned, state.scores).best_so_far(measure),
+        lambda state: SweepResults(planned, state.scores, measure).best_so_far(),
         writer.write,
     )
     writer.write(state, is_over=True)
-    results = SweepResults(planned, state.scores)
-    caption, headings, rows, labels = text_table(results, measure)
+    results = SweepResults(planned, state.scores, measure)
+    caption, headings, rows, labels = text_table(results)
     console.print(ruled_table(headings, rows, "<" * labels + ">", caption=caption, caption_justify="left"))
-    for path in write_tables(results, folder, measure):
+    for path in write_tables(results, folder):
         console.print(str(path), soft_wrap=True)
     if not (interrupted or state.problems):
         console.print(f"digest of the models: {results.digest}", soft_wrap=True)
@@ -101,20 +100,6 @@ def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: 
     if interrupted:
         errors.print("interrupted; the same command simulates the other runs")
     return INTERRUPTED if interrupted else int(bool(state.problems))
-
-
-def measure_of(name: str | None) -> Measure | None:
-    """Return the measure of this name, or None without a name.
-
-    Raises:
-        typer.BadParameter: no measure has this name.
-    """
-    if name is None:
-        return None
-    for measure in MEASURES:
-        if measure == name:
-            return measure
-    raise typer.BadParameter(f"--metric is {', '.join(MEASURES)}, not {name!r}")
 
 
 def _list(planned: Sweep, recordings: RunRecordings) -> None:

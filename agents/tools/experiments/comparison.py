@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import itertools
+import math
+import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,6 +16,8 @@ from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.runtime.run_control.data_defaults import DataModels, manifest_in
 from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.analysis.text_tables import NONE
+from fedbus.agents.tools.experiments.measures import BEST, FINAL, USERS, Measure, Unit
 from fedbus.agents.tools.experiments.paired import (
     PairedDifference,
     column_texts,
@@ -21,8 +25,10 @@ from fedbus.agents.tools.experiments.paired import (
     paired_difference,
     verdict,
 )
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
-from fedbus.agents.tools.experiments.scores import Measure, RunScores, choose_measure, metric_for, size_of
+from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, same_evaluation
+from fedbus.agents.tools.experiments.plotted import Method
+from fedbus.agents.tools.experiments.scores import RunScores, size_of, values_of
+from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
 from fedbus.agents.tools.experiments.sweep_file import label_of, seeds_of
 
@@ -48,13 +54,29 @@ class Comparison:
     Attributes:
         scores: the scores of simulated runs, by digest.
         detect: the difference that a larger comparison should show, in the unit of the measure, or None.
+        baselines: the central baseline that A and B share, or that of each, if they are wanted.
     """
 
     first: Side
     second: Side
-    measure: Measure = "final"
+    measure: Measure = FINAL
     scores: Mapping[str, RunScores] = field(default_factory=dict)
     detect: float | None = None
+    baselines: tuple[Side, ...] = ()
+
+    @property
+    def sides(self) -> tuple[Side, ...]:
+        """A, B and the baselines."""
+        return self.first, self.second, *self.baselines
+
+    @property
+    def methods(self) -> list[Method]:
+        """The finished runs of all sides, for a figure."""
+        names = [side.name for side in self.sides]
+        if names[0] == names[1]:
+            names[:2] = f"A: {names[0]}", f"B: {names[1]}"
+        runs = ([*side.scores_by_seed(self.scores).values()] for side in self.sides)
+        return list(map(Method, names, runs))
 
     @property
     def earlier_folders(self) -> list[Path]:
@@ -64,7 +86,7 @@ class Comparison:
     @property
     def runs(self) -> list[PlannedRun]:
         """The runs to simulate. Both methods take turns, so that an early end leaves complete pairs."""
-        both = itertools.zip_longest(self.first.runs, self.second.runs)
+        both = itertools.zip_longest(*(side.runs for side in self.sides))
         return [run for pair in both for run in pair if run is not None]
 
     @cached_property
@@ -83,49 +105,78 @@ class Comparison:
     @property
     def why_no_pairs(self) -> str:
         """The reason why ``pairs`` is empty."""
-        if replace(self, measure="final").pairs:
+        if not replace(self, measure=FINAL).pairs:
+            return "no seed has finished with both methods, so there is nothing to compare"
+        if self.measure == USERS:
             return "no user has a held-back example, so there is nothing to compare: use more examples per user"
-        return "no seed has finished with both methods, so there is nothing to compare"
+        if self.measure.kind == "seconds":
+            return "a central baseline has no seconds, so there is nothing to compare"
+        return f"no held-out example measures {self.measure.criterion}, so there is nothing to compare"
 
     @property
     def metric(self) -> Metric:
-        """The name and the format of the measure."""
-        return metric_for(self.measure, self.pairs[0].first.metric)
+        """The metric of the runs: accuracy or R²."""
+        return self.pairs[0].first.metric
+
+    @property
+    def unit(self) -> Unit:
+        """The unit of the differences."""
+        return self.measure.unit(self.metric)
+
+    @property
+    def finished(self) -> list[RunScores]:
+        """The scores of A and B with all seeds that count."""
+        return [scores for pair in self.pairs for scores in (pair.first, pair.second)]
+
+    @property
+    def missed(self) -> str:
+        """A text that counts the seeds with which A and B never reached the target. It is empty if all did."""
+        a, b = (values_of(self.finished[at::2], self.measure).count(math.inf) for at in (0, 1))
+        return (
+            f"A missed the target with {a} of {number_of(len(self.pairs), 'seeds')}, and B with {b}" if a or b else ""
+        )
 
     @cached_property
     def difference(self) -> PairedDifference:
-        """The difference B minus A."""
+        """The difference B minus A. It is NaN if a run missed its target."""
+        if self.missed:
+            return PairedDifference(len(self.pairs), math.nan, math.nan)
         rows = self.values()
         return paired_difference([first for _, first, _, _ in rows], [second for _, _, second, _ in rows])
 
     @property
     def verdict(self) -> str:
         """The result as one sentence."""
+        if self.missed:
+            return f"{self.missed}; use more rounds or an easier target"
         return verdict(self.difference, self.measure, self.metric, detect=self.detect)
 
     @property
     def interval(self) -> str:
         """Mean and interval of the difference, such as "+1.2 points (95% interval +0.4 to +2.0)"."""
-        return interval_text(self.difference, points=self.metric.is_percentage)
+        return "unknown" if self.missed else interval_text(self.difference, self.unit)
 
     @property
     def notes(self) -> list[str]:
         """What a reader of the result has to know."""
         notes = []
-        has_personal = any(scores.has_personal for pair in self.pairs for scores in (pair.first, pair.second))
+        has_personal = any(scores.has_personal for scores in self.finished)
         digests = [[run.digest for run in side.runs] for side in (self.first, self.second)]
         if digests[0] and digests[0] == digests[1]:
             notes.append("A and B have the same settings.")
         elif all(pair.first.model == pair.second.model for pair in self.pairs):
             shared = "shared " if has_personal else ""
             notes.append(f"A and B end with the same {shared}models, bit for bit.")
-        if any(pair.first.dataset != pair.second.dataset for pair in self.pairs):
+        is_central = any(scores.is_central for scores in self.finished)
+        if not is_central and any(pair.first.dataset != pair.second.dataset for pair in self.pairs):
             notes.append("A and B train on different examples, so the same seed does not make their results similar.")
-        if self.measure == "best" and len({each.best_is_independent for pair in self.pairs for each in pair[1:]}) > 1:
+        if self.measure == BEST and len({each.is_independent(BEST) for each in self.finished}) > 1:
             notes.append(MIXED_BEST)
-        if self.measure != "users" and has_personal:
+        if self.measure != USERS and has_personal:
             notes.append("The results are those of the shared model, not of the users' personal models.")
-        return notes
+        if self.measure == FINAL and (rare := for_rare_class(self.finished)):
+            notes.append(f"Accuracy says little about a rare class. See the metric {rare[0].criterion}.")
+        return notes + [f"Note: {note}." for note in notes_on([self.measure], self.finished)]
 
     def values(self) -> list[tuple[int, float, float, float]]:
         """Return a row for each seed: the seed, both results, and the difference B minus A."""
@@ -137,13 +188,36 @@ class Comparison:
             rows.append((pair.seed, first, second, second - first))
         return rows
 
-    def texts(self) -> list[tuple[str, str, str, str]]:
-        """Return the same rows for people."""
-        rows = self.values()
-        changes = column_texts([change for *_, change in rows], points=self.metric.is_percentage)
+    def central_values(self) -> list[tuple[float | None, ...]]:
+        """Return the result of each baseline, for each row of ``values``."""
+        known = [side.scores_by_seed(self.scores) for side in self.baselines]
         return [
-            (str(seed), self.metric.text(first), self.metric.text(second), change)
-            for (seed, first, second, _), change in zip(rows, changes, strict=True)
+            tuple(run.of(self.measure) if (run := by.get(seed)) else None for by in known) for seed, *_ in self.pairs
+        ]
+
+    @property
+    def central_means(self) -> list[str]:
+        """A line with the means of A, B and the baselines, if there are baselines."""
+        columns = [values_of(self.finished[at::2], self.measure) for at in (0, 1)]
+        columns += [
+            [value for value in column if value is not None] for column in zip(*self.central_values(), strict=True)
+        ]
+        names = ("A", "B", *(side.name for side in self.baselines))
+        means = [
+            f"{name} {self.measure.text(statistics.fmean(values), self.metric)}"
+            for name, values in zip(names, columns, strict=True)
+            if values and math.inf not in values
+        ]
+        return [f"means: {', '.join(means)}"] if self.baselines and means else []
+
+    def texts(self) -> list[tuple[str, ...]]:
+        """Return the rows of ``values`` and ``central_values`` for people."""
+        text = partial(self.measure.text, metric=self.metric)
+        rows = self.values()
+        changes = iter(column_texts([change for *_, change in rows if math.isfinite(change)], self.unit))
+        return [
+            (str(seed), text(a), text(b), next(changes) if math.isfinite(change) else NONE, *map(text, central))
+            for (seed, a, b, change), central in zip(rows, self.central_values(), strict=True)
         ]
 
 
@@ -153,7 +227,8 @@ def plan_comparison(
     *,
     seeds: int | Sequence[int] | None,
     first_seed: int | None,
-    measure: Measure | None,
+    measures: Sequence[Measure],
+    central: bool,
     report: Callable[[str], object],
 ) -> Comparison:
     """Return a comparison whose runs have not been simulated yet.
@@ -161,7 +236,8 @@ def plan_comparison(
     Args:
         methods, options: see ``both_sides``.
         seeds, first_seed: a list of seeds, or their number and the first one. Without both, see ``both_sides``.
-        measure: see ``choose_measure``.
+        measures: see ``choose_measure``.
+        central: whether to add the central baselines of both methods.
         report: called with each choice and warning that users should read before the start.
 
     Raises:
@@ -173,7 +249,15 @@ def plan_comparison(
     sides = both_sides(methods, chosen, folder=Path(), options=options, models=DataModels(report))
     if differences := check_sides(*sides):
         report(differences)
-    return Comparison(*sides, choose_measure(measure, [side.configs_or_scores for side in sides], report))
+    measure = choose_measure(measures, [side.all_runs for side in sides], report)
+    return Comparison(*sides, measure, baselines=_baselines(*sides) if central and CENTRAL not in methods else ())
+
+
+def _baselines(first: Side, second: Side) -> tuple[Side, ...]:
+    a, b = first.central(), second.central()
+    if a.runs[0].digest == b.runs[0].digest:
+        return (a,)
+    return first.central(f"{CENTRAL} of A"), second.central(f"{CENTRAL} of B")
 
 
 def check_sides(first: Side, second: Side) -> str:
@@ -192,7 +276,11 @@ def check_sides(first: Side, second: Side) -> str:
     if not is_same:
         raise RunFileError(_OTHER_EXAMPLES, hint="use the same held_out under [sources]")
     if first.runs and second.runs:
+        if first.runs[0].is_central or second.runs[0].is_central:
+            return ""
         return _differences(first.runs[0], second.runs[0])
+    if any(run.is_central for side in (first, second) for run in side.finished.values()):
+        return ""
     sizes = [_size(side) for side in (first, second)]
     return "" if sizes[0] == sizes[1] else f"A has {sizes[0]}, and B has {sizes[1]}."
 

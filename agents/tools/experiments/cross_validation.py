@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import shutil
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -15,8 +16,12 @@ from fedbus.agents.runtime.run_control.data_defaults import BY_USER
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.tables import ResultTable
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, checked_run
-from fedbus.agents.tools.experiments.scores import RunScores, Spread, common_metric, spread_of
+from fedbus.agents.tools.experiments.central import central_runs
+from fedbus.agents.tools.experiments.measures import FINAL, LOSS, Measure
+from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, Speed, checked_run
+from fedbus.agents.tools.experiments.plotted import Method
+from fedbus.agents.tools.experiments.scores import RunScores, Spread, common_metric, spread_of, values_of
+from fedbus.agents.tools.experiments.shown import for_rare_class, notes_on
 from fedbus.artifacts.model_input import quantity_of
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset
@@ -35,10 +40,16 @@ _SAME_SCALING = 0.01
 
 
 class Fold(NamedTuple):
-    """A run, and the users that it holds out."""
+    """A run, the users that it holds out, and its central baseline if that is wanted."""
 
     run: PlannedRun
     held_out: tuple[str, ...]
+    central: PlannedRun | None = None
+
+
+def runs_of(folds: Sequence[Fold]) -> list[PlannedRun]:
+    """Return the runs of these folds, and their baselines."""
+    return [run for fold in folds for run in (fold.run, fold.central) if run]
 
 
 def plan_folds(
@@ -47,6 +58,8 @@ def plan_folds(
     folder: Path,
     *,
     devices: str = "",
+    speed: Speed | None = None,
+    central: bool = False,
     progress: Callable[[int, int], object] = lambda done, total: None,
 ) -> list[Fold]:
     """Write the datasets of each fold below ``folder``, and return their runs.
@@ -56,6 +69,7 @@ def plan_folds(
 
     Args:
         folds: their number, or ``EACH_USER``.
+        central: whether each fold gets a central baseline.
         progress: called with the number of folds that are written, and the number of all.
 
     Raises:
@@ -92,8 +106,9 @@ def plan_folds(
             if config.images_per_user >= max(original_sizes.values()):
                 changes["images_per_user"] = min(max(sizes), MAX_IMAGES_PER_USER)
         fold_sources = replace(sources, users=place / USERS, held_out=None)
-        run = checked_run(f"fold {number}", config.model_copy(update=changes), fold_sources, devices)
-        planned.append(Fold(run, tuple(sorted(map(str, group)))))
+        run = checked_run(f"fold {number}", config.model_copy(update=changes), fold_sources, devices, speed or Speed())
+        baseline = central_runs([run], f"{CENTRAL}, {run.label}")[0] if central else None
+        planned.append(Fold(run, tuple(sorted(map(str, group))), baseline))
         progress(number, len(groups))
     return planned
 
@@ -164,36 +179,75 @@ def _check_classes(counts: Mapping[Owner, Counts], groups: Sequence[set[Owner]])
 
 @dataclass(frozen=True)
 class FoldResults:
-    """The folds, and the scores of those that have finished, by the digest of their run."""
+    """The folds, the scores of those that have finished by the digest of their run, and the wanted measures."""
 
     folds: Sequence[Fold]
     scores: Mapping[str, RunScores]
+    wanted: Sequence[Measure] = ()
+
+    @property
+    def measures(self) -> Sequence[Measure]:
+        """The wanted measures, or else the last round's accuracy or R², and the measures of a rare class."""
+        return self.wanted or [FINAL, *for_rare_class(self.scores.values())]
+
+    @property
+    def trainings(self) -> list[bool]:
+        """The values of ``central`` for which there are runs."""
+        return [False, True] if self.folds[0].central else [False]
+
+    def finished(self, *, central: bool = False) -> list[RunScores]:
+        """Return the scores of the finished folds, or those of their baselines."""
+        runs = [fold.central if central else fold.run for fold in self.folds]
+        return [self.scores[run.digest] for run in runs if run and run.digest in self.scores]
+
+    @property
+    def methods(self) -> list[Method]:
+        """The finished folds and their baselines, for a figure."""
+        return [Method(CENTRAL if each else "federated", self.finished(central=each)) for each in self.trainings]
 
     @property
     def spread(self) -> Spread | None:
-        """Mean and standard deviation of the last round's accuracy or R², or None if no fold has finished."""
-        return spread_of([scores.final for scores in self.scores.values()])
+        """Mean and standard deviation of the first measure, or None if no fold has it."""
+        return spread_of(values_of(self.finished(), self.measures[0]))
 
     @property
     def summary(self) -> str:
-        """The mean and the spread as a sentence, or an empty text if no fold has finished."""
-        if (spread := self.spread) is None:
+        """The mean and the spread of the first measure as a sentence, or an empty text if no fold has it."""
+        return self._summary(self.measures[0], central=False)
+
+    @property
+    def summaries(self) -> list[str]:
+        """The mean and the spread of each measure as a sentence, for the folds and for their baselines."""
+        lines = [self._summary(measure, central=central) for measure in self.measures for central in self.trainings]
+        return [*filter(None, lines), *notes_on(self.measures, self.scores.values())]
+
+    def name_of(self, measure: Measure, *, central: bool) -> str:
+        """Return the name of a measure, such as "accuracy" or "central late loss"."""
+        return f"{CENTRAL} " * central + measure.name(common_metric(self.scores.values())).removeprefix("final ")
+
+    def _summary(self, measure: Measure, *, central: bool) -> str:
+        if (spread := spread_of(values := values_of(self.finished(central=central), measure))) is None:
             return ""
-        metric, finals = common_metric(self.scores.values()), [scores.final for scores in self.scores.values()]
+        name, metric = f"{self.name_of(measure, central=central)} for new users", common_metric(self.scores.values())
+        if never := values.count(math.inf):
+            return f"{name}: never in {never} of {len(values)} folds"
+        mean, low, high = (measure.text(value, metric) for value in (spread.mean, min(values), max(values)))
         count = f"{spread.seeds}" + (f" of {len(self.folds)}" if spread.seeds < len(self.folds) else "")
-        deviation = "" if spread.deviation is None else f", standard deviation {metric.text(spread.deviation)}"
-        return (
-            f"{metric.name} for new users: mean {metric.text(spread.mean)}{deviation}, from "
-            f"{metric.text(min(finals))} to {metric.text(max(finals))} in {count} folds"
-        )
+        deviation = "" if spread.deviation is None else f", standard deviation {measure.text(spread.deviation, metric)}"
+        return f"{name}: mean {mean}{deviation}, from {low} to {high} in {count} folds"
 
     def table(self) -> ResultTable:
-        """Return a row for each finished fold. Accuracies are fractions of 1."""
-        key = common_metric(self.scores.values()).key
+        """Return a row for each finished fold, with the results of its baseline. Accuracies are fractions of 1."""
+        metric, measures = common_metric(self.scores.values()), dict.fromkeys([FINAL, LOSS, *self.measures])
+        measured = [(measure, central) for central in self.trainings for measure in measures]
         columns: dict[str, type] = {"fold": int, "training_users": int, "held_out_users": str, "examples": int}
-        rows = [
-            (number, run.config.users, ", ".join(held_out), scores.held_out, scores.final, scores.loss)
-            for number, (run, held_out) in enumerate(self.folds, 1)
-            if (scores := self.scores.get(run.digest))
-        ]
-        return ResultTable(columns | {key: float, "loss": float}, rows)
+        columns |= {
+            f"{CENTRAL}_" * central + each.key(metric).removeprefix("final_"): float for each, central in measured
+        }
+        rows = []
+        for number, (run, held_out, baseline) in enumerate(self.folds, 1):
+            if scores := self.scores.get(run.digest):
+                both = scores, self.scores.get(baseline.digest) if baseline else None
+                values = [known.of(each) if (known := both[central]) else None for each, central in measured]
+                rows.append((number, run.config.users, ", ".join(held_out), scores.held_out, *values))
+        return ResultTable(columns, rows)

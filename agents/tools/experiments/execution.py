@@ -17,7 +17,7 @@ import time
 import traceback
 import warnings
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
@@ -29,6 +29,7 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.data_defaults import with_setting_names
 from fedbus.agents.tools.analysis.report.text import duration
 from fedbus.agents.tools.analysis.summary_recording import record_run
+from fedbus.agents.tools.experiments.central import simulate_central
 from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
 from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings, run_name
 from fedbus.agents.tools.experiments.scores import RunScores, write_users
@@ -261,14 +262,19 @@ def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers
         if isinstance(data := stored.event.data, ModelEvaluated):
             connection.send((data.round, data.updated.value, _memory(workers)))
 
-    options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch)
+    options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch, **run.speed.given())
     try:
-        simulated = simulate(name, run.config, run.sources, options)
+        events: Iterable[Stored]
+        if run.is_central:
+            simulated, events = simulate_central(name, run, options)
+        else:
+            simulated = simulate(name, run.config, run.sources, options)
+            events = simulated.bus.log
         problem = "" if simulated.finished.status == "completed" else simulated.finished.reason or "it failed"
         if not problem:
             if run.config.held_back:
-                # First, so that a recording of such a run always has this file.
-                write_users(simulated, path, workers)
+                # First, so that a recording of such a run always has this file. A process with torch cannot fork.
+                write_users(simulated.bus, list(events), path, 1 if run.speed.engine else workers)
             complete(record_run(simulated.bus, name, path, include="summary"))
     except FedbusError as error:
         problem = with_setting_names(f"{error.message} ({error.hint})" if error.hint else error.message)

@@ -14,7 +14,7 @@ from statistics import NormalDist
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.metric import Metric
-from fedbus.agents.tools.experiments.scores import Measure, metric_for
+from fedbus.agents.tools.experiments.measures import Measure, Unit
 
 CONFIDENCE = 0.95
 """Probability that the interval of a comparison contains the true difference."""
@@ -28,8 +28,6 @@ MAX_PAIRS = 1_000_000
 """Largest number of pairs that is suggested. More simulations would take too long."""
 MIN_PAIRS = 3
 """Pairs from which an interval is given. With two, it would be more than ten times as wide as the difference."""
-DETECT = {"points": 0.005, "value": 0.01}
-"""Difference that a larger comparison should show, if this one shows none: half a percentage point, or 0.01."""
 ROUNDING = 1e-12
 """Means below this are 0: float64 numbers up to 1 have rounding errors of about 1e-16 each."""
 MOST_DIGITS = 9
@@ -148,17 +146,17 @@ def verdict(difference: PairedDifference, measure: Measure, metric: Metric, *, d
     """Return the result of a comparison as one sentence, in which the methods are called A and B.
 
     Args:
-        detect: the difference that a larger comparison should show. Default: see ``DETECT``.
+        detect: the difference that a larger comparison should show. Default: that of the measure's unit.
     """
-    points = metric_for(measure, metric).is_percentage
+    unit = measure.unit(metric)
     if difference.mean == 0 and difference.deviation == 0:
         seeds = "one seed" if difference.pairs == 1 else f"all {difference.pairs} seeds"
         return f"A and B do not differ: the difference is exactly 0 with {seeds}"
     if difference.mean == 0 and difference.low is None:
         return f"the mean difference is 0, but no interval is possible with fewer than {MIN_PAIRS} seeds"
-    is_better = difference.mean < 0 if measure == "loss" else difference.mean > 0
+    is_better = difference.mean > 0 if measure.is_more_better else difference.mean < 0
     better, worse = ("B", "A") if is_better else ("A", "B")
-    size = _in_units(abs(difference.mean), points=points)
+    size = _in_units(abs(difference.mean), unit)
     if difference.low is None or difference.high is None:
         return (
             f"{better} is better than {worse} by {size} on average, but no interval is possible "
@@ -166,27 +164,27 @@ def verdict(difference: PairedDifference, measure: Measure, metric: Metric, *, d
         )
     if difference.is_shown:
         ends = sorted((abs(difference.low), abs(difference.high)))
-        low, high = (_number_text(end, points=points) for end in ends)
+        low, high = (_number_text(end, unit) for end in ends)
         return f"{better} is better by {size} ({low} to {high})"
-    wanted = detect or DETECT["points" if points else "value"]
-    return f"no difference shown; {_needed(difference, wanted, points=points)}"
+    wanted = detect or unit.detect
+    return f"no difference shown; {_needed(difference, wanted, unit)}"
 
 
-def interval_text(difference: PairedDifference, *, points: bool) -> str:
+def interval_text(difference: PairedDifference, unit: Unit) -> str:
     """Return mean and interval of B minus A with their signs, such as "+1.2 points (95% interval +0.4 to +2.0)"."""
-    mean = _in_signed_units(difference.mean, points=points) + (" points" if points else "")
+    mean = _in_signed_units(difference.mean, unit) + unit.suffix
     if difference.low is None or difference.high is None:
         return mean
-    low, high = (_in_signed_units(end, points=points) for end in (difference.low, difference.high))
+    low, high = (_in_signed_units(end, unit) for end in (difference.low, difference.high))
     return f"{mean} ({CONFIDENCE:.0%} interval {low} to {high})"
 
 
-def column_texts(values: Sequence[float], *, points: bool) -> list[str]:
+def column_texts(values: Sequence[float], unit: Unit) -> list[str]:
     """Format differences with their signs and the same number of decimal places.
 
     There are more than usual if all differences would be shown as 0.
     """
-    factor, digits = _factor_and_digits(points=points)
+    factor, digits = unit.factor, unit.digits
     shown = [factor * value for value in values]
     largest = max(map(abs, shown), default=0.0)
     while 0 < largest < 0.5 * 10**-digits and digits < MOST_DIGITS:
@@ -194,35 +192,30 @@ def column_texts(values: Sequence[float], *, points: bool) -> list[str]:
     return [f"{value:+.{digits}f}" if value else f"{value:.{digits}f}" for value in shown]
 
 
-def _needed(difference: PairedDifference, wanted: float, *, points: bool) -> str:
+def _needed(difference: PairedDifference, wanted: float, unit: Unit) -> str:
     needed = pairs_to_detect(wanted, difference.deviation)
-    size = _in_units(wanted, points=points)
+    size = _in_units(wanted, unit)
     if needed is None:
         return f"no reasonable number of seeds would detect {size}"
     if needed > difference.pairs:
         return f"about {needed} seeds would detect {size}"
     smallest = detectable(difference.deviation, difference.pairs)
-    return f"{number_of(difference.pairs, 'seeds')} detect differences from {_in_units(smallest, points=points)}"
+    return f"{number_of(difference.pairs, 'seeds')} detect differences from {_in_units(smallest, unit)}"
 
 
-def _in_units(value: float, *, points: bool) -> str:
+def _in_units(value: float, unit: Unit) -> str:
     """Format a difference, such as "1.2 points" or "0.012"."""
-    return f"{_number_text(value, points=points)}{' points' if points else ''}"
+    return f"{_number_text(value, unit)}{unit.suffix}"
 
 
-def _in_signed_units(value: float, *, points: bool) -> str:
+def _in_signed_units(value: float, unit: Unit) -> str:
     """Format a difference with its sign and without its unit."""
-    return f"{'-' if value < 0 else '+' if value > 0 else ''}{_number_text(abs(value), points=points)}"
+    return f"{'-' if value < 0 else '+' if value > 0 else ''}{_number_text(abs(value), unit)}"
 
 
-def _factor_and_digits(*, points: bool) -> tuple[int, int]:
-    """Return the factor and the usual decimal places of a difference, in percentage points or as a plain number."""
-    return (100, 1) if points else (1, 3)
-
-
-def _number_text(value: float, *, points: bool) -> str:
+def _number_text(value: float, unit: Unit) -> str:
     """Format a difference without its unit. Small ones get more digits, so that they are not shown as 0."""
-    factor, digits = _factor_and_digits(points=points)
+    factor, digits = unit.factor, unit.digits
     shown = factor * value
     text = f"{shown:.{digits}f}"
     return text if float(text) or not shown else f"{shown:.1g}"

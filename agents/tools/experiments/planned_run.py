@@ -11,6 +11,7 @@ import functools
 import hashlib
 import inspect
 import json
+import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -18,7 +19,7 @@ from datetime import UTC, datetime
 from importlib.util import resolve_name
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 
 import fedbus.agents.core.strategies as package
 from fedbus.agents.core.rounds.protection_notices import Notice, protection_notices
@@ -30,17 +31,20 @@ from fedbus.agents.runtime.run_control.data_defaults import check_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError, run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.simulation.devices_by_name import with_files
+from fedbus.agents.tools.simulation.engine_choice import torch_device
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.process.files import sha256_of
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import some_of
 
 DEVICES = "devices"
-"""The only setting of an experiment that a run file does not have: ``fedbus simulate --devices``."""
+"""A setting of experiments that a run file does not have, like those of ``Speed``: ``fedbus simulate --devices``."""
+CENTRAL = "central"
+"""Name of the baseline that trains on the examples of all users in one place. Its recording has it as the partition."""
 STARTS_AT = datetime(2026, 1, 1, tzinfo=UTC)
 """Virtual time at which runs with devices start. If it changed, other devices would be available."""
 
-RESULTS = 1
+RESULTS = 2
 """Increase this number with a change to fedbus after which the same settings give other results, such as a corrected
 attack or training step. Experiments then simulate all runs again. They notice changes of strategies by themselves."""
 _INSTALLED = {"site-packages", "dist-packages"}
@@ -48,6 +52,27 @@ _INSTALLED = {"site-packages", "dist-packages"}
 _NOT_OWN = {"fedbus", *sys.stdlib_module_names}
 _IMPORTED: dict[str, tuple[object, str]] = {}
 """For each imported module of the user, the ``__spec__`` that it was loaded with, and the SHA-256 of its source."""
+
+
+class Speed(NamedTuple):
+    """The ``SimulationOptions`` that make a run faster. They change its rounding, so they are part of its digest."""
+
+    together: bool = False
+    engine: str | None = None
+    device: str | None = None
+
+    def given(self) -> dict[str, Any]:
+        """Return the options that do not have their defaults."""
+        return {name: value for name, value in self._asdict().items() if value}
+
+    def checked(self, devices: str) -> Speed:
+        """Return the same choice in one spelling. Raise FedbusError if it is invalid, also beside these devices."""
+        if not isinstance(self.together, bool):
+            raise RunFileError(f"together is true or false, not {self.together!r}")
+        # A process that has opened a GPU cannot fork, so only the runs check that it exists.
+        is_gpu = re.fullmatch(r"mps|cuda(:\d+)?", str(self.device))
+        device = torch_device(self.engine, "cpu" if is_gpu else self.device, devices)
+        return Speed(False, "torch", str(self.device or device)) if device else Speed(self.together)
 
 
 @dataclass(frozen=True)
@@ -58,13 +83,16 @@ class PlannedRun:
         label: names the settings that differ from those of other runs. It can be empty.
         devices: name or file of the users' devices, or an empty string.
         digest: SHA-256 of everything that decides the result. Runs with the same digest have the same result.
+        is_central: whether to simulate the central baseline of this run instead (``central.py``).
     """
 
     label: str
     config: RunConfig
     sources: RunSources
     devices: str
-    digest: str
+    speed: Speed
+    digest: str = ""
+    is_central: bool = False
 
     @property
     def name(self) -> str:
@@ -76,7 +104,7 @@ def plan_run(content: Mapping[str, Any], folder: Path, label: str = "") -> Plann
     """Return the run with these settings, after a check that they are valid.
 
     Args:
-        content: settings as in a run file, and ``devices``.
+        content: settings as in a run file, ``devices``, and those of ``Speed``.
         folder: start of relative paths.
 
     Raises:
@@ -89,24 +117,24 @@ def plan_run(content: Mapping[str, Any], folder: Path, label: str = "") -> Plann
     if not isinstance(devices, str):
         raise RunFileError(f"{DEVICES} is a name or a file, not {devices!r}")
     devices = with_files(devices, lambda name: str(folder / name) if name and (folder / name).is_file() else name)
+    speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
     file = run_of(settings, folder)
     if not isinstance(file.sources, RunSources):
         raise RunFileError("an experiment needs files with data and model", hint="replace [objects] by [sources]")
-    return checked_run(label, file.config, file.sources, devices)
+    return checked_run(label, file.config, file.sources, devices, speed)
 
 
-def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str) -> PlannedRun:
+def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str, speed: Speed) -> PlannedRun:
     """Return the run with this config and these sources. Raise FedbusError if they do not fit each other."""
     check_settings(config)
-    digest = _digest(config, sources, devices)
+    run = with_digest(PlannedRun(label, config, sources, devices, speed.checked(devices)))
     check_model(config, sources)
-    return PlannedRun(label, config, sources, devices, digest)
+    return run
 
 
 def with_seed(run: PlannedRun, seed: int) -> PlannedRun:
     """Return the same run with another valid seed."""
-    config = run.config.model_copy(update={"seed": seed})
-    return replace(run, config=config, digest=_digest(config, run.sources, run.devices))
+    return with_digest(replace(run, config=run.config.model_copy(update={"seed": seed})))
 
 
 def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
@@ -129,7 +157,9 @@ def same_evaluation(first: PlannedRun, second: PlannedRun) -> bool:
     return _digest_of_manifest(first.sources.evaluated_on) == _digest_of_manifest(second.sources.evaluated_on)
 
 
-def _digest(config: RunConfig, sources: RunSources, devices: str) -> str:
+def with_digest(run: PlannedRun) -> PlannedRun:
+    """Return the run with the digest of its present settings."""
+    config, sources, devices = run.config, run.sources, run.devices
     strategy = create_strategy(config.strategy, config.strategy_settings)
     parts: dict[str, object] = {
         "config": config.model_dump(mode="json"),
@@ -146,8 +176,11 @@ def _digest(config: RunConfig, sources: RunSources, devices: str) -> str:
         parts["results"] = RESULTS
     if labels := _labels_of(config):
         parts["labels"] = labels
+    parts |= run.speed.given()
+    if run.is_central:
+        parts[CENTRAL] = True
     # A user's own strategy can have defaults that JSON lacks.
-    return hashlib.sha256(json.dumps(parts, sort_keys=True, default=str).encode()).hexdigest()
+    return replace(run, digest=_sha256(json.dumps(parts, sort_keys=True, default=str)))
 
 
 def _labels_of(config: RunConfig) -> object:

@@ -3,26 +3,24 @@
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from fedbus.agents.core.schemas.criterion import MEASURES, Criterion
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
-from fedbus.agents.tools.experiments.scores import (
-    MEASURES,
-    Measure,
-    RunScores,
-    Spread,
-    common_metric,
-    metric_for,
-    spread_of,
-)
-from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry, in_words
+from fedbus.agents.tools.experiments.measures import BASIC, BEST, COSTS, FINAL, LATE, LOSS, MOMENTS, USERS, Measure
+from fedbus.agents.tools.experiments.planned_run import CENTRAL
+from fedbus.agents.tools.experiments.scores import RunScores, common_metric, spread_of, values_of
+from fedbus.agents.tools.experiments.shown import for_rare_class, notes_on
+from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry, as_central, in_words, shared_labels
 from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
+from fedbus.data.plots import MAX_COLUMNS
 
 SHARED = "final accuracy, best accuracy and loss are those of the shared model, not of the personal ones"
 FORMULA = ("=", "+", "-", "@", "\t", "\r")
@@ -31,6 +29,7 @@ _CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ seeds)"
 _OURS = {
     "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,",
     "runs.csv": r"(?:[^\n]*,)?seed,final_\w+,best_\w+,final_loss,",
+    "curves.csv": r"(?:[^\n]*,)?seed,central,round,megabytes,seconds\b",
     # The caption follows the rows. If the table is too large for it to be read, the rows have to suffice.
     "table.md": rf"(?:\|[^\n]*\n)+\n{_CAPTION}|(?=.{{{HEAD_BYTES}}})(?:\|[^\n]*\n)+(?:\|[^\n]*)?\Z",
     "table.tex": rf"% {_CAPTION}[^\n]*\n% \\usepackage\{{booktabs\}}\n",
@@ -44,10 +43,12 @@ class SweepResults:
 
     Attributes:
         scores: the scores of the finished runs, by the digest of the run.
+        lead: the measure that decides which settings are the best.
     """
 
     sweep: Sweep
     scores: Mapping[str, RunScores]
+    lead: Measure = FINAL
 
     @cached_property
     def metric(self) -> Metric:
@@ -60,18 +61,47 @@ class SweepResults:
         models = [self.scores[run.digest].model if run.digest in self.scores else "" for run in self.sweep.runs]
         return hashlib.sha256("\n".join(models).encode()).hexdigest()
 
-    def spread(self, entry: SweepEntry, measure: Measure) -> Spread | None:
-        """Return mean and standard deviation of a measure over the finished seeds."""
-        finished = [self.scores[run.digest] for run in entry.runs if run.digest in self.scores]
-        return spread_of([value for scores in finished if (value := scores.of(measure)) is not None])
+    @cached_property
+    def shown(self) -> list[Measure]:
+        """The measures of the table for people: those of the sweep, or else those that suit its runs."""
+        if self.sweep.measures:
+            return list(self.sweep.measures)
+        rare = for_rare_class(self.scores.values())
+        if self.sweep.columns:
+            return [*rare, self.lead]
+        has_users = any(scores.users is not None for scores in self.scores.values())
+        return [*[USERS] * has_users, *rare, FINAL, *([] if rare else [BEST, LOSS])]
 
-    def best_so_far(self, measure: Measure) -> str:
-        """Return a text with the settings that have the best mean of a measure, or an empty text without any result."""
-        known = [(entry, spread.mean) for entry in self.sweep.entries if (spread := self.spread(entry, measure))]
-        if not known:
+    @cached_property
+    def _criteria(self) -> list[Criterion]:
+        """The scores in the CSV files. Single classes have their own only if they are few, or in the table."""
+        known = [each for run in self.scores.values() for each in run.curves if len(run.classes) <= MAX_COLUMNS]
+        means = [each for each in map(Criterion, MEASURES) if any(each in run.curves for run in self.scores.values())]
+        return list(dict.fromkeys([*means, *known, *(measure.criterion for measure in self.shown)]))
+
+    @cached_property
+    def _further(self) -> list[Measure]:
+        """The measures that follow ``BASIC`` in the CSV files."""
+        scores = [Measure(moment, criterion) for moment in MOMENTS for criterion in self._criteria]
+        return [
+            each for each in dict.fromkeys([*map(Measure, COSTS), *self.shown, *scores]) if each not in BASIC.values()
+        ]
+
+    def finished(self, entry: SweepEntry) -> list[RunScores]:
+        """Return the scores of an entry's finished seeds."""
+        return [self.scores[run.digest] for run in entry.runs if run.digest in self.scores]
+
+    def best_so_far(self) -> str:
+        """Return a text with the federated settings that have the best mean, or an empty text without any result."""
+        measure, federated = self.lead, [entry for entry in self.sweep.entries if not entry.is_central]
+        spreads = [(entry, spread_of(values_of(self.finished(entry), measure))) for entry in federated]
+        if not (known := [(entry, spread.mean) for entry, spread in spreads if spread]):
             return ""
-        entry, mean = (min if measure == "loss" else max)(known, key=lambda pair: pair[1])
-        return f"best so far: {entry.name or 'this run'}, {metric_for(measure, self.metric).named(mean)}"
+        entry, mean = (max if measure.is_more_better else min)(known, key=lambda pair: pair[1])
+        return f"best so far: {entry.name or 'this run'}, {measure.name(self.metric)} {measure.text(mean, self.metric)}"
+
+    def _setting_columns(self, *, typed: bool) -> dict[str, type]:
+        return {each.name: each.kind if typed else str for each in self.sweep.dimensions}
 
     def _settings(self, entry: SweepEntry, *, typed: bool) -> Sequence[Any]:
         if not typed:
@@ -84,74 +114,119 @@ class SweepResults:
         Args:
             typed: whether the settings keep their types. Otherwise, they are texts, as in ``text_table``.
         """
-        columns: dict[str, type] = {each.name: each.kind if typed else str for each in self.sweep.dimensions}
-        columns["seeds"] = int
-        for key in (metric_for(measure, self.metric).key for measure in MEASURES):
+        columns = self._setting_columns(typed=typed) | {"seeds": int}
+        measures = [*BASIC.values(), *self._further]
+        for measure in measures:
+            key = measure.key(self.metric)
             columns |= {f"{key}_mean": float, f"{key}_std": float}
+            columns |= {} if measure.target is None else {f"{key}_never": int}
         rows = []
         for entry in self.sweep.entries:
-            spreads = [self.spread(entry, measure) for measure in MEASURES]
-            values = [value for spread in spreads for value in (spread[:2] if spread else (None, None))]
-            rows.append((*self._settings(entry, typed=typed), spreads[0].seeds if spreads[0] else 0, *values))
-        return ResultTable(columns, rows)
+            finished, cells = self.finished(entry), list[Any]()
+            for measure in measures:
+                spread = spread_of(values := values_of(finished, measure))
+                cells += spread[:2] if spread and math.inf not in values else (None, None)
+                cells += [] if measure.target is None else [values.count(math.inf)]
+            rows.append((*self._settings(entry, typed=typed), len(finished), *cells, entry.is_central))
+        return ResultTable(columns | {CENTRAL: bool}, rows)
 
     def run_table(self, *, typed: bool = False) -> ResultTable:
         """Return a row for each run, with its seed, its scores and the SHA-256 of its final model.
 
-        ``typed`` is that of ``table``.
+        ``typed`` is that of ``table``. The cost until a target that the run never reached is infinite.
         """
-        key = self.metric.key
-        columns: dict[str, type] = {each.name: each.kind if typed else str for each in self.sweep.dimensions}
-        columns |= {"seed": int, f"final_{key}": float, f"best_{key}": float, "final_loss": float}
-        columns |= {"model_sha256": str, "run_digest": str, f"late_{key}": float, f"users_{key}": float}
+        first, rest = [FINAL, BEST, LOSS], [LATE, USERS, *self._further]
+        columns = self._setting_columns(typed=typed) | {"seed": int} | {each.key(self.metric): float for each in first}
+        columns |= {"model_sha256": str, "run_digest": str} | {each.key(self.metric): float for each in rest}
         rows: list[tuple[Any, ...]] = []
         for entry in self.sweep.entries:
             for run in entry.runs:
                 scores = self.scores.get(run.digest)
-                values = (scores.final, scores.best, scores.loss, scores.model) if scores else (None,) * 4
-                late, users = (scores.late, scores.users) if scores else (None, None)
-                settings = self._settings(entry, typed=typed)
-                rows.append((*settings, run.config.seed, *values, run.digest, late, users))
+                before, after = ([scores and scores.of(each) for each in part] for part in (first, rest))
+                named = (*self._settings(entry, typed=typed), run.config.seed)
+                rows.append((*named, *before, scores and scores.model, run.digest, *after, entry.is_central))
+        return ResultTable(columns | {CENTRAL: bool}, rows)
+
+    def curve_table(self, *, typed: bool = False) -> ResultTable:
+        """Return a row for each round of each run, with its costs so far and its scores on all held-out examples."""
+        columns = self._setting_columns(typed=typed) | {"seed": int, CENTRAL: bool, "round": int}
+        columns |= {"megabytes": float, "seconds": float}
+        columns |= {Measure("final", each).score(self.metric).key: float for each in self._criteria}
+        rows: list[tuple[Any, ...]] = []
+        for entry in self.sweep.entries:
+            for run in self.finished(entry):
+                curves = [run.costs.get("megabytes"), run.costs.get("seconds"), *map(run.curves.get, self._criteria)]
+                lists = [[math.nan] * (run.rounds + 1) if curve is None else curve.tolist() for curve in curves]
+                named = (*self._settings(entry, typed=typed), run.seed, entry.is_central)
+                for at, values in enumerate(zip(*lists, strict=True)):
+                    rows.append((*named, at, *(None if math.isnan(value) else value for value in values)))
         return ResultTable(columns, rows)
 
 
-def text_table(results: SweepResults, measure: Measure = "final") -> TextTable:
-    """Return the table of a sweep for people.
+def text_table(results: SweepResults) -> TextTable:
+    """Return the table of a sweep for people. Each cell has the mean and the standard deviation of one measure.
 
-    If the sweep names ``columns``, each cell has the mean and the standard deviation of one measure. Otherwise, there
-    is a row for each combination of settings and a column for each measure.
+    If the sweep names ``columns``, several measures stand below each other. Otherwise, there is a row for each
+    combination of settings and a column for each measure.
     """
-    sweep, finished = results.sweep, results.scores.values()
+    sweep, finished, measures = results.sweep, results.scores.values(), results.shown
     names = [dimension.name for dimension in sweep.dimensions]
-    measures: list[Measure] = [measure] if sweep.columns else ["final", "best", "loss"]
-    if not sweep.columns and any(scores.users is not None for scores in finished):
-        measures.insert(0, "users")
-    rows: dict[tuple[str, ...], list[str]] = {}
-    columns: dict[tuple[str, ...], None] = {}
+    labels, rows = [_short_name(name, names) for name in sweep.rows], _rows(sweep)
+    if not labels and sweep.entries[-1].is_central:
+        labels = ["training"]
+        rows = [((CENTRAL if entries[0].is_central else "federated",), entries) for _, entries in rows]
+    headings = [measure.heading(results.metric) for measure in measures]
+    seeds = max(len(entry.runs) for entry in sweep.entries)
+    caption = ["one seed" if seeds == 1 else f"mean ± standard deviation over {seeds} seeds"]
+    if measures != [USERS] and any(scores.has_personal for scores in finished):
+        caption.append(SHARED)
+    caption += notes_on(measures, finished)
+    if not sweep.columns:
+        cells = [[*row, *(_cell(results, entry, each) for each in measures)] for row, (entry,) in rows]
+        return TextTable("; ".join(caption), labels + headings, cells, len(labels))
+    is_stacked = len(measures) > 1
+    cells = [
+        [*["" if at else heading] * is_stacked, *row, *(_cell(results, entry, measure) for entry in entries)]
+        for heading, measure in zip(headings, measures, strict=True)
+        for at, (row, entries) in enumerate(rows)
+    ]
+    labels, caption = (["metric", *labels], caption) if is_stacked else (labels, [*headings, *caption])
+    columns = [column_name(names, sweep.columns, entry.labels) for entry in rows[0][1]]
+    return TextTable("; ".join(caption), labels + columns, cells, len(labels))
+
+
+def column_name(dimensions: Sequence[str], wanted: Sequence[str], labels: Sequence[str]) -> str:
+    """Return the labels of the wanted dimensions in words, such as "IID, fraction 0.5"."""
+    return ", ".join(in_words(name, labels[dimensions.index(name)]) for name in wanted)
+
+
+def _rows(sweep: Sweep) -> list[tuple[tuple[str, ...], list[SweepEntry]]]:
+    """Return the labels of each row, and its entry in each column. Rows with the same baselines share a central row."""
+    places = [[dimension.name for dimension in sweep.dimensions].index(name) for name in sweep.rows]
+    rows: dict[tuple[str, ...], list[SweepEntry]] = {}
     # All rows meet their columns in the same order, because the entries are all combinations of the dimensions.
     for entry in sweep.entries:
-        row, column = (tuple(entry.labels[names.index(name)] for name in part) for part in (sweep.rows, sweep.columns))
-        columns[column] = None
-        rows.setdefault(row, list(row)).extend(_cell(results, entry, each) for each in measures)
-    metrics = [metric_for(each, results.metric) for each in measures]
-    headings = [f"{metric.name}{' (%)' if metric.is_percentage else ''}" for metric in metrics]
-    seeds = max(len(entry.runs) for entry in sweep.entries)
-    caption = "one seed" if seeds == 1 else f"mean ± standard deviation over {seeds} seeds"
-    if measures != ["users"] and any(scores.has_personal for scores in finished):
-        caption += f"; {SHARED}"
-    if sweep.columns:
-        caption = f"{headings[0]}; {caption}"
-        headings = [", ".join(map(in_words, sweep.columns, column)) for column in columns]
-    labels = [_short_name(name, names) for name in sweep.rows]
-    return TextTable(caption, labels + headings, list(rows.values()), len(labels))
+        if not entry.is_central:
+            rows.setdefault(tuple(entry.labels[at] for at in places), []).append(entry)
+    sharing: dict[tuple[int, ...], list[SweepEntry]] = {}
+    for entries in rows.values():
+        if baselines := tuple(entry.baseline for entry in entries if entry.baseline is not None):
+            sharing.setdefault(baselines, []).extend(entries)
+    central = [
+        (as_central(shared_labels(sweep, entries, sweep.rows)), [sweep.entries[at] for at in baselines])
+        for baselines, entries in sharing.items()
+    ]
+    return [*rows.items(), *central]
 
 
 def _cell(results: SweepResults, entry: SweepEntry, measure: Measure) -> str:
-    """Format a result, such as "76.4 ± 0.5", and say so if some of its seeds are missing."""
-    if (spread := results.spread(entry, measure)) is None:
+    """Format a result, such as "76.4 ± 0.5", and say so if some of its seeds are missing or missed the target."""
+    if (spread := spread_of(values := values_of(results.finished(entry), measure))) is None:
         return NONE
-    metric, seeds = metric_for(measure, results.metric), len(entry.runs)
-    parts = [metric.text(value).removesuffix("%") for value in (spread.mean, spread.deviation) if value is not None]
+    seeds = len(entry.runs)
+    if never := values.count(math.inf):
+        return f"never in {never} of {spread.seeds} seeds" if seeds > 1 else "never"
+    parts = measure.number_texts([value for value in spread[:2] if value is not None], results.metric)
     return " ± ".join(parts) + (f" ({spread.seeds} of {seeds} seeds)" if spread.seeds < seeds else "")
 
 
@@ -171,17 +246,18 @@ def check_tables(folder: Path) -> None:
         check_output(folder / name, ours)
 
 
-def write_tables(results: SweepResults, folder: Path, measure: Measure = "final") -> list[Path]:
-    """Write ``results.csv``, ``runs.csv``, ``table.md`` and ``table.tex``, and return their paths.
+def write_tables(results: SweepResults, folder: Path) -> list[Path]:
+    """Write ``results.csv``, ``runs.csv``, ``curves.csv``, ``table.md`` and ``table.tex``, and return their paths.
 
     Raises:
         OutputTakenError: one of the files exists, and no sweep has written it.
     """
     check_tables(folder)
-    table = text_table(results, measure)
+    table = text_table(results)
     texts = {
         "results.csv": safe_csv(results.table()),
         "runs.csv": safe_csv(results.run_table()),
+        "curves.csv": safe_csv(results.curve_table()),
         "table.md": as_markdown(table),
         "table.tex": as_latex(table),
     }

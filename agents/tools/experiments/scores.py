@@ -1,4 +1,4 @@
-"""Read the scores of a finished run from its recording, and choose the measure by which runs are compared.
+"""Read the scores of a finished run from its recording.
 
 A recording has neither the users' examples nor their personal models. So the accuracy for each user is measured right
 after the simulation, and stored in a CSV file beside the recording.
@@ -6,41 +6,58 @@ after the simulation, and stored in a CSV file beside the recording.
 
 from __future__ import annotations
 
+import base64
 import csv
+import math
+import re
 import statistics
-from collections.abc import Callable, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from datetime import datetime
 from pathlib import Path
-from typing import Literal, NamedTuple, get_args
+from typing import NamedTuple, TypeVar
 
+import numpy as np
+from numpy.typing import NDArray
 from pydantic_core import from_json
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
+from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES, EvaluationDetails
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, MEASURES, Criterion
+from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, RunFinished, RunStarted
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.best import best_round, rounds_in
+from fedbus.agents.core.views.cost import COST_EVENTS, RunCost
 from fedbus.agents.core.views.metric import Metric, metric_of
-from fedbus.agents.core.views.user_results import NoUserResultsError
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis.tables import as_csv, results_table
 from fedbus.agents.tools.analysis.users import measure_users
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, complete
+from fedbus.agents.tools.experiments.measures import COSTS, Measure
+from fedbus.agents.tools.experiments.planned_run import CENTRAL
+from fedbus.agents.tools.simulation.simulate import complete
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
+from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.recording.lines import malformed, numbered_lines, parse_header, upgrade_event
-from fedbus.bus.schemas.envelope import event_of
+from fedbus.bus.schemas.envelope import Stored, event_of
 
-_READ = tuple(f'"fedbus.{event.TYPE}"'.encode() for event in (RunStarted, ModelEvaluated, RunFinished))
-"""Types of the events that are needed, as they are in a line. Other lines are not parsed, which saves time."""
+K = TypeVar("K")
+_READ = {event.TYPE.encode() for event in (*COST_EVENTS, ModelEvaluated, RunFinished)}
+"""Types of the events that are needed. Other lines are not parsed, which saves time."""
+_TYPE, _OBJECT = re.compile(rb'"fedbus\.([a-z._]+)"'), re.compile(rb'\s*\{\s*"ref"[^}]*"([0-9a-f]{64})"')
 LATE_ROUNDS = 10
-"""Number of last rounds whose mean accuracy is ``late``, as papers report it for runs that swing between rounds."""
+"""Number of last rounds whose mean is ``late``, as papers report it for runs that swing between rounds."""
 HEAD = 2_000
-"""Bytes at the beginning of a line that contain the event's type."""
-Measure = Literal["final", "best", "loss", "late", "users"]
-"""What a table or a comparison shows: accuracy after the last round, the best of all rounds, the last loss, the mean
-accuracy of the last ten rounds, or the mean accuracy of the users on their held-back examples."""
-MEASURES: tuple[Measure, ...] = get_args(Measure)
+"""Bytes at the beginning of a line that contain the event's type, or the object's digest."""
+MAX_CLASSES = MAX_DENSE_CLASSES
+"""Most classes whose own scores are read. The confusion matrices of more would take long."""
+MAX_USERS = 1_000
+"""Most users whose own accuracies are kept, for a figure."""
+Curve = NDArray[np.float64]
+"""A value for each round from 0, which is the base model. It is NaN where the run has none."""
 
 
 @dataclass(frozen=True)
@@ -49,45 +66,91 @@ class RunScores:
 
     Attributes:
         seed: the run's random seed.
-        rounds: the number of rounds that have a model.
-        final, loss: accuracy or R², and loss, of the last round's model.
-        best: the accuracy or R² of the best round, on held-out examples that were not used to choose it if there are
-            enough. The base model counts as round 0.
         model: SHA-256 of the last round's model.
         dataset: SHA-256 of the run's dataset. It is the same in runs whose users have the same examples.
         held_out: the number of held-out examples.
-        late: the mean accuracy or R² of the last ``LATE_ROUNDS`` rounds, or of all if there are fewer.
+        curves: the scores on all held-out examples.
+        best_round: the round that the run's criterion has chosen.
+        reported: the scores on the half that does not choose a round. Of single classes, it has only the criterion.
+        costs: the rounds, megabytes and seconds until each model. A central run has no seconds.
+        classes: the number of held-out examples of each class.
         users: the mean accuracy of the users on their held-back examples, if it was measured. Each user counts with the
             personal model, if the run trained one.
-        size: the numbers of users, of examples of each, and of planned rounds.
-        best_is_independent: whether ``best`` was measured on examples that were not used to choose the round.
+        by_user: the accuracies of up to ``MAX_USERS`` users in ascending order. Without ``users``, they are those on
+            the held-out examples, weighted by each user's classes.
         has_personal: whether the run trained personal models. The other scores are those of the shared model.
+        size: the numbers of users, of examples of each, and of planned rounds.
+        is_virtual: whether the seconds are those of simulated devices.
+        method: a text that runs share if they differ only in their seeds.
+        recording: the file that the scores are from.
     """
 
     seed: int
     task_type: str
-    rounds: int
-    final: float
-    best: float
-    loss: float
     model: str
     dataset: str
     held_out: int
-    late: float
+    curves: Mapping[Criterion, Curve] = field(compare=False)
+    best_round: int
+    reported: Mapping[Criterion, Curve] = field(default_factory=dict, compare=False)
+    costs: Mapping[str, Curve] = field(default_factory=dict, compare=False)
+    classes: Mapping[str, int] = field(default_factory=dict)
     users: float | None = None
+    by_user: tuple[float, ...] = ()
     has_personal: bool = False
     size: tuple[int, int, int] = (0, 0, 0)
-    best_is_independent: bool = True
+    has_stop_rule: bool = False
+    is_central: bool = False
+    is_virtual: bool = False
+    method: str = ""
+    recording: Path = field(default=Path(), compare=False)
 
     @property
     def metric(self) -> Metric:
         """Accuracy, or R² if the model estimates a quantity."""
         return metric_of(self.task_type)
 
-    def of(self, measure: Measure) -> float | None:
-        """Return one of the scores, or None if it was not measured."""
-        value: float | None = getattr(self, measure)
+    @property
+    def rounds(self) -> int:
+        """The last round whose model has scores."""
+        return len(self.curves[Criterion()]) - 1
+
+    @property
+    def final(self) -> float:
+        """The accuracy or R² of the last round's model."""
+        value = self.of(Measure())
+        assert value is not None
         return value
+
+    def _is_chosen(self, measure: Measure) -> bool:
+        """Return whether held-out examples have chosen the round that a score is from."""
+        return measure.kind == "best" or (self.has_stop_rule and measure.kind in ("final", "late"))
+
+    def is_independent(self, measure: Measure) -> bool:
+        """Return whether a measure is from examples that did not choose its round."""
+        return not self._is_chosen(measure) or measure.criterion in self.reported
+
+    def of(self, measure: Measure) -> float | None:
+        """Return a measure, or None if the run does not have it. The cost until a target that it missed is infinite."""
+        if measure.kind == "users":
+            return self.users
+        curve = self.curves.get(measure.criterion)
+        if curve is None or (measure.kind in COSTS and measure.kind not in self.costs):
+            return None
+        if measure.kind in COSTS:
+            if measure.target is None:
+                values = self.costs[measure.kind][-1:]
+            else:
+                reached = curve >= measure.target if measure.criterion.is_more_better else curve <= measure.target
+                # An untrained model can reach a target by chance, such as a high recall by predicting only one class.
+                reached[0] = False
+                values = self.costs[measure.kind][reached][:1] if reached.any() else np.array([math.inf])
+        else:
+            curve = self.reported.get(measure.criterion, curve) if self._is_chosen(measure) else curve
+            late = (curve[1:] if self.rounds else curve)[-LATE_ROUNDS:]
+            values = {"final": curve[-1:], "best": curve[[self.best_round]], "late": late}[measure.kind]
+        known = values[~np.isnan(values)].tolist()
+        return statistics.fmean(known) if known else None
 
 
 def size_of(config: RunConfig) -> tuple[int, int, int]:
@@ -102,55 +165,108 @@ def read_scores(path: Path) -> RunScores:
         MalformedRecordingError: the file is damaged, or its run has not finished.
         OSError: the file cannot be read.
     """
-    started: RunStarted | None = None
-    finished: RunFinished | None = None
-    evaluated: list[ModelEvaluated] = []
-    header = None
+    events, details = list[Stored](), dict[str, EvaluationDetails]()
+    header, types, wanted = None, set(_READ), set[str]()
     for number, line in numbered_lines(path):
         try:
             if header is None:
                 header = parse_header(from_json(line))
-            elif any(name in line[:HEAD] for name in _READ):
-                data = event_of(upgrade_event(from_json(line)["event"], header.version)).data
-                if isinstance(data, ModelEvaluated):
-                    evaluated.append(data)
-                elif isinstance(data, RunStarted):
-                    started = data
-                elif isinstance(data, RunFinished):
-                    finished = data
+            elif found := _OBJECT.match(line, 0, HEAD):
+                if (digest := found[1].decode()) in wanted:
+                    details[digest] = EvaluationDetails.model_validate_json(base64.b64decode(from_json(line)["base64"]))
+                    if len(details[digest].classes) > MAX_CLASSES:
+                        details, wanted = {}, set()
+            elif (found := _TYPE.search(line, 0, HEAD)) and found[1] in types:
+                fields = from_json(line)
+                event = event_of(upgrade_event(fields["event"], header.version))
+                events.append(Stored(fields["sequence"], datetime.fromisoformat(fields["time"]), event))
+                if isinstance(event.data, ModelEvaluated):
+                    wanted.add(event.data.details.sha256)
+                elif isinstance(event.data, RunStarted) and event.data.users <= MAX_USERS:
+                    types.add(ImagesLabelled.TYPE.encode())
         except (ValueError, KeyError, TypeError, FedbusError) as error:
             raise malformed(path, number, str(error)) from None
-    if started is None or finished is None or not evaluated:
+    if not {RunStarted, ModelEvaluated, RunFinished} <= {type(stored.event.data) for stored in events}:
         raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint="simulate the run again")
-    return replace(scores_of(started, finished, evaluated), users=_mean_of_users(path))
+    scores = replace(scores_of(events, details), recording=path)
+    if measured := _read_users(path):
+        by_user = tuple(sorted(measured)) if len(measured) <= MAX_USERS else ()
+        return replace(scores, users=statistics.fmean(measured), by_user=by_user)
+    return scores
 
 
-def scores_of(started: RunStarted, finished: RunFinished, evaluated: Sequence[ModelEvaluated]) -> RunScores:
-    """Return the scores of a run from its events. It has at least one evaluation."""
-    newest = sorted(evaluated, key=lambda data: data.round, reverse=True)
-    last = newest[0]
-    trained = [data for data in newest if data.round > 0] or newest
-    best = best_round([rounds_in(last)[0], *(rounds_in(data)[1] for data in evaluated)])
+def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]) -> RunScores:
+    """Return the scores of a run that has at least one evaluation. ``details`` are those of its models, by SHA-256."""
+    started = next(data for stored in events if isinstance(data := stored.event.data, RunStarted))
+    evaluated = {data.round: data for stored in events if isinstance(data := stored.event.data, ModelEvaluated)}
+    config, last = started.config, evaluated[max(evaluated)]
+    rounds = [rounds_in(last)[0], *(rounds_in(data)[1] for data in evaluated.values())]
+    best = best_round(rounds)
     assert best is not None
+    length, cost, is_central = last.round + 1, RunCost.of(events), started.partition == CENTRAL
+    criteria = [*map(Criterion, MEASURES), config.criterion]
+
+    def curves(scores: Mapping[int, Score]) -> dict[Criterion, Curve]:
+        return _curves({at: {each: each.value(score) for each in criteria} for at, score in scores.items()}, length)
+
+    newest, by_class, classes, by_user = details.get(last.details.sha256), {}, {}, []
+    if newest is not None and config.kind != REGRESSION:
+        classes = dict(zip(newest.classes, newest.updated.examples, strict=False))
+        known = {at: details[data.details.sha256] for at, data in evaluated.items() if data.details.sha256 in details}
+        by_class = _curves({at: _by_class(each) for at, each in known.items()}, length)
+        with suppress(NoUserResultsError):
+            by_user = [] if is_central else sorted(user_results(events, newest).after.tolist())
+    totals = {
+        at: {"rounds": at, "megabytes": 0.0}
+        if is_central
+        else {"rounds": at, "megabytes": total.megabytes, "seconds": total.seconds}
+        for at, total in cost.totals.items()
+    }
     return RunScores(
-        seed=started.config.seed,
-        task_type=started.config.kind,
-        rounds=finished.rounds,
-        final=last.updated.value,
-        best=best.reported.value,
-        loss=last.updated.loss,
+        seed=config.seed,
+        task_type=config.kind,
         model=last.model,
         dataset=started.dataset.sha256,
         held_out=last.images,
-        late=statistics.fmean(data.updated.value for data in trained[:LATE_ROUNDS]),
-        has_personal=started.config.training.has_personal_models,
-        size=size_of(started.config),
-        best_is_independent=best.halves is not None,
+        curves=by_class | curves({each.round: each.score for each in rounds}),
+        best_round=best.round,
+        reported=curves({each.round: each.reported for each in rounds}) if best.halves else {},
+        costs=_curves(totals, length),
+        classes=classes,
+        by_user=tuple(by_user),
+        has_personal=config.training.has_personal_models,
+        size=size_of(config),
+        has_stop_rule=config.has_stop_rule,
+        is_central=is_central,
+        is_virtual=cost.is_virtual,
+        method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256}",
     )
 
 
+def _by_class(details: EvaluationDetails) -> dict[Criterion, float | None]:
+    measures = details.updated.measures
+    return {
+        Criterion(measure, name): value
+        for measure in CLASS_MEASURES
+        for name, value in zip(details.classes, getattr(measures, measure), strict=False)
+    }
+
+
+def _curves(by_round: Mapping[int, Mapping[K, float | None]], length: int) -> dict[K, Curve]:
+    """Return a curve for each name that has a value in one of the first ``length`` rounds."""
+    curves = defaultdict[K, Curve](lambda: np.full(length, np.nan))
+    for at, values in by_round.items():
+        for name, value in values.items():
+            if value is not None and at < length:
+                curves[name][at] = value
+    return dict(curves)
+
+
 class Spread(NamedTuple):
-    """Mean and sample standard deviation of some values. A single value has no standard deviation."""
+    """Mean and sample standard deviation of some values. A single value has no standard deviation.
+
+    If a run never reached its target, the mean is infinite. A mean of only the others would flatter the method.
+    """
 
     mean: float
     deviation: float | None
@@ -161,7 +277,13 @@ def spread_of(values: Sequence[float]) -> Spread | None:
     """Return mean and standard deviation, or None without any value."""
     if not values:
         return None
-    return Spread(statistics.fmean(values), statistics.stdev(values) if len(values) > 1 else None, len(values))
+    has_deviation = len(values) > 1 and math.inf not in values
+    return Spread(statistics.fmean(values), statistics.stdev(values) if has_deviation else None, len(values))
+
+
+def values_of(runs: Iterable[RunScores], measure: Measure) -> list[float]:
+    """Return the measure of each run that has it."""
+    return [value for run in runs if (value := run.of(measure)) is not None]
 
 
 def common_metric(scores: Iterable[RunScores]) -> Metric:
@@ -170,77 +292,31 @@ def common_metric(scores: Iterable[RunScores]) -> Metric:
     return metrics.pop() if len(metrics) == 1 else Metric("score", "score", False)
 
 
-def metric_for(measure: Measure, metric: Metric) -> Metric:
-    """Return how a measure is named and formatted in runs with this metric, such as "best accuracy" in percent."""
-    if measure == "loss":
-        return Metric("final loss", "final_loss", False)
-    name = "users'" if measure == "users" else measure
-    return Metric(f"{name} {metric.name}", f"{measure}_{metric.key}", metric.is_percentage)
-
-
-def choose_measure(
-    wanted: Measure | None, groups: Sequence[Sequence[RunConfig | RunScores]], report: Callable[[str], object]
-) -> Measure:
-    """Return the measure to show. Default: ``users`` if there are personal models and it can be measured.
-
-    Args:
-        groups: the planned and finished runs of a sweep, or those of each method of a comparison.
-        report: called with a warning if the measure leaves out the users' personal models.
-
-    Raises:
-        RunFileError: the measure is unknown, or ``users`` is wanted and a group has no run that measures it.
-    """
-    if wanted not in (None, *MEASURES):
-        raise RunFileError(f"metric is {', '.join(MEASURES)}, not {wanted!r}")
-    is_measured = all(any(map(_measures_users, group)) for group in groups)
-    is_personal = any(
-        run.has_personal if isinstance(run, RunScores) else run.training.has_personal_models
-        for group in groups
-        for run in group
-    )
-    how = "simulate with held_back = 0.2, which keeps a fifth of each user's examples for it"
-    if wanted == "users" and not is_measured:
-        raise RunFileError("the accuracy of the users is not measured in these runs", hint=how)
-    measure = wanted or ("users" if is_personal and is_measured else "final")
-    if is_personal and measure != "users":
-        report(
-            "The users have personal models, but the accuracy is that of the shared model. To see the accuracy of the "
-            f"users' own models, {'the metric users shows it' if is_measured else how}."
-        )
-    return measure
-
-
-def _measures_users(run: RunConfig | RunScores) -> bool:
-    return run.users is not None if isinstance(run, RunScores) else run.held_back > 0 and run.kind != REGRESSION
-
-
 def users_file(recording: Path) -> Path:
     """Return the file with the accuracy for each user of a recorded run."""
     return recording.with_name(recording.name.removesuffix(".gz").removesuffix(".jsonl") + ".users.csv")
 
 
-def write_users(simulated: SimulatedBus, recording: Path, workers: int) -> None:
+def write_users(bus: EventBus, events: Sequence[Stored], recording: Path, workers: int) -> None:
     """Measure the users on their held-back examples, and write a row for each. The file is empty if none has any."""
     text = ""
     with suppress(NoUserResultsError):
-        results = complete(measure_users(simulated.bus, list(simulated.bus.log), alone=False, workers=workers))
-        text = as_csv(results_table(results))
+        text = as_csv(results_table(complete(measure_users(bus, events, alone=False, workers=workers))))
     recording.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(users_file(recording), text.encode())
 
 
-def _mean_of_users(recording: Path) -> float | None:
-    """Return the mean accuracy of the users after a recorded run, or None if it was not measured.
+def _read_users(recording: Path) -> list[float]:
+    """Return the accuracy of each user after a recorded run, if it was measured.
 
     Raises:
         MalformedRecordingError: the file is damaged.
     """
     path = users_file(recording)
     if not path.is_file():
-        return None
+        return []
     try:
         with path.open(encoding="utf-8", newline="") as file:
-            accuracies = [float(row["after"]) for row in csv.DictReader(file)]
+            return [float(row["after"]) for row in csv.DictReader(file)]
     except (KeyError, TypeError, ValueError) as error:
         raise MalformedRecordingError(f"{path.name} is damaged: {error}", hint="simulate the run again") from None
-    return statistics.fmean(accuracies) if accuracies else None

@@ -13,13 +13,13 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, get_origin
 
-from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting import parse_setting
 from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat, nested
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
-from fedbus.agents.tools.experiments.planned_run import DEVICES, PlannedRun
+from fedbus.agents.tools.experiments.central import central_runs
+from fedbus.agents.tools.experiments.planned_run import CENTRAL, DEVICES, PlannedRun, Speed
 from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.state_file import read_state
 from fedbus.agents.tools.experiments.sweep_file import label_of, merged, plan_runs, settings_in
@@ -31,8 +31,8 @@ RUNS = "runs"
 EXPERIMENTS = Path("runs")
 """Default folder for the results of commands."""
 FORMS = (
-    'name a strategy (fedavgm), changes ("proximal=0.1 epochs=2"), a run file, an entry of a sweep (FILE.toml:NAME) '
-    "or of its folder (DIR:NAME)"
+    'name a strategy (fedavgm), central, changes ("proximal=0.1 epochs=2"), a run file, an entry of a sweep '
+    "(FILE.toml:NAME) or of its folder (DIR:NAME)"
 )
 _QUOTED = r""""[^"]*"|'[^']*'"""
 _WORD = re.compile(rf"""(?:\[(?:[^\]"']|{_QUOTED})*\]|{_QUOTED}|\\.|[^\s"'])+""")
@@ -61,9 +61,18 @@ class Side:
     earlier: Path | None = None
 
     @property
-    def configs_or_scores(self) -> list[RunConfig | RunScores]:
-        """The config of each planned run, and the scores of each finished one."""
-        return [*(run.config for run in self.runs), *self.finished.values()]
+    def all_runs(self) -> list[PlannedRun | RunScores]:
+        """Each planned run, and the scores of each finished one."""
+        return [*self.runs, *self.finished.values()]
+
+    def central(self, name: str = CENTRAL) -> Side:
+        """Return its central baseline. Raise RunFileError if it has finished, or the baseline would be too large."""
+        if not self.runs:
+            raise RunFileError(
+                f"{self.name} has finished, and a central baseline needs the files with its data",
+                hint="name the sweep file instead of its folder, as in paper.toml:FedAvg",
+            )
+        return Side(name, central_runs(self.runs, name), earlier=self.earlier)
 
     def scores_by_seed(self, simulated: Mapping[str, RunScores]) -> dict[int, RunScores]:
         """Return the scores of all finished runs. ``simulated`` has those of the planned runs, by digest."""
@@ -84,7 +93,7 @@ def both_sides(
     """Return the sides of a comparison.
 
     Args:
-        methods: the two texts on the command line, or changes to the settings.
+        methods: the two texts on the command line, or changes to the settings. ``central`` is the other's baseline.
         seeds: the seeds to simulate. Default: those of a side that has finished, or else 0 to 9.
         folder: start of relative paths in ``options``.
         options: settings of both sides, which replace those in files.
@@ -99,6 +108,11 @@ def both_sides(
     # A run file can be in another folder.
     options = _with_absolute_paths(options, folder)
     planner = _Planner(seeds, folder, options, models or DataModels())
+    if CENTRAL in methods:
+        if methods[0] == methods[1]:
+            raise RunFileError("central is the baseline of the other method", hint="compare fedavg with central")
+        other = a or b or planner.side(methods[methods[0] == CENTRAL])
+        return (other.central(), other) if methods[0] == CENTRAL else (other, other.central())
     return a or planner.side(methods[0]), b or planner.side(methods[1])
 
 
@@ -119,7 +133,7 @@ def _finished_side(text: str) -> Side | None:
         raise RunFileError("a method is empty", hint=FORMS)
     path_text, _, entry = text.partition(":")
     path = Path(path_text)
-    if path_text and path.is_dir():
+    if path_text and text != CENTRAL and path.is_dir():
         return _finished(path, entry)
     return _recorded(path) if is_recording_name(path) and path.is_file() else None
 
@@ -276,8 +290,8 @@ def _dotted_name(name: str) -> str:
     name = name.replace("-", "_")
     if "." in name:
         return name
-    # An experiment can also choose simulated devices, which are not a setting of the run itself.
-    by_name = {DEVICES: DEVICES}
+    # An experiment can also choose simulated devices and an engine, which are not a setting of the run itself.
+    by_name = {name: name for name in (DEVICES, *Speed._fields)}
     # In tables other than training, a setting without an option needs its dotted name.
     settings = [each for each in all_settings().values() if each.option or each.table in ("", "training")]
     for each in settings:

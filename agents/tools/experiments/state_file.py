@@ -11,9 +11,10 @@ from pydantic import Field, ValidationError
 
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.execution import ExperimentProgress
+from fedbus.agents.tools.experiments.measures import BASIC, FINAL, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import MEASURES, Measure, common_metric
+from fedbus.agents.tools.experiments.scores import common_metric
 from fedbus.agents.tools.experiments.sweep_file import Sweep
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
@@ -48,6 +49,8 @@ class EntryState(Frozen):
     labels: tuple[str, ...]
     rounds: int
     runs: tuple[RunState, ...]
+    is_central: bool = Field(default=False, description="whether it is the central baseline of other entries")
+    baseline: int | None = Field(default=None, description="position of the entry with its central baseline")
 
 
 class SweepState(Frozen):
@@ -65,7 +68,7 @@ class SweepState(Frozen):
     remaining_s: float | None = None
     metric: str
     is_percentage: bool
-    measure: Measure = "final"
+    measure: Literal["final", "best", "loss", "late", "users"] = "final"
     dimensions: tuple[str, ...]
     rows: tuple[str, ...]
     columns: tuple[str, ...]
@@ -75,8 +78,9 @@ class SweepState(Frozen):
 class StateWriter:
     """Writes the state of a sweep into its folder, at most once every ``WRITE_S`` seconds."""
 
-    def __init__(self, folder: Path, sweep: Sweep, recordings: RunRecordings, measure: Measure = "final") -> None:
-        self._folder, self._sweep, self._recordings, self._measure = folder, sweep, recordings, measure
+    def __init__(self, folder: Path, sweep: Sweep, recordings: RunRecordings, measure: Measure = FINAL) -> None:
+        self._folder, self._sweep, self._recordings = folder, sweep, recordings
+        self._measure: Any = next((name for name, basic in BASIC.items() if basic == measure), "final")
         self._began = time.monotonic()
         self._written = -math.inf
         folder.mkdir(parents=True, exist_ok=True)
@@ -95,6 +99,8 @@ class StateWriter:
                 labels=entry.labels,
                 rounds=entry.runs[0].config.rounds,
                 runs=tuple(_run_state(run, progress, self._recordings) for run in entry.runs),
+                is_central=entry.is_central,
+                baseline=entry.baseline,
             )
             for entry in sweep.entries
         )
@@ -135,7 +141,7 @@ def _run_state(run: PlannedRun, progress: ExperimentProgress, recordings: RunRec
     seed = run.config.seed
     if scores := progress.scores.get(run.digest):
         recording = f"{recordings.folder.name}/{path.name}" if (path := recordings.find(run)) else ""
-        measured: dict[str, Any] = {measure: scores.of(measure) for measure in MEASURES}
+        measured: dict[str, Any] = {name: scores.of(measure) for name, measure in BASIC.items()}
         return RunState(
             seed=seed, state="done", round=scores.rounds, score=scores.final, recording=recording, **measured
         )

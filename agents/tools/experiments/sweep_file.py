@@ -10,14 +10,16 @@ import json
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from fedbus.agents.core.schemas.setting_list import Settings, flat, nested, tables_merged
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
+from fedbus.agents.tools.experiments.central import central_run, central_runs
+from fedbus.agents.tools.experiments.measures import Measure, measures_of
+from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, plan_run, with_seed
 from fedbus.bus.errors import FedbusError
 
 _VALUE = re.compile(r"true|false|null|[-+]?[0-9.]+(e[-+]?[0-9]+)?|\[.*\]", re.IGNORECASE)
@@ -28,8 +30,8 @@ MAX_SEED = 2**32
 """Seeds are smaller, because events contain them as 32 bits."""
 RUNS = "run"
 """Name of the dimension whose values are the entries of ``[[runs]]``."""
-OWN = ("grid", "runs", "seeds", "short", "rows", "columns")
-"""Keys of a sweep file that a run file does not have, besides ``devices``."""
+OWN = ("grid", "runs", "seeds", "short", "rows", "columns", "metric", CENTRAL)
+"""Keys of a sweep file that a run file does not have, besides ``devices`` and those of ``Speed``."""
 
 
 class Choice(NamedTuple):
@@ -59,7 +61,7 @@ class Dimension(NamedTuple):
 
     def value_of(self, label: str) -> bool | int | float | str | None:
         """Return the value with this label, which has the type ``kind`` or is None."""
-        value = next(choice.value for choice in self.choices if choice.label == label)
+        value = next((choice.value for choice in self.choices if choice.label == label), None)
         if self.kind is str:
             return label
         return None if value is None else self.kind(value)
@@ -158,12 +160,19 @@ class SweepEntry:
         name: the labels in words, such as "FedProx, fraction 0.5". It can be empty.
         labels: the label of each dimension's value.
         settings: what a run file would have, without the seed.
+        baseline: the position of the entry with its central baseline, if the sweep has these.
     """
 
     name: str
     labels: tuple[str, ...]
     settings: Settings
     runs: tuple[PlannedRun, ...]
+    baseline: int | None = None
+
+    @property
+    def is_central(self) -> bool:
+        """Whether it is the central baseline of other entries."""
+        return self.runs[0].is_central
 
 
 @dataclass(frozen=True)
@@ -173,12 +182,14 @@ class Sweep:
     Attributes:
         rows, columns: the dimensions that the rows and the columns of the table stand for. Without ``columns``, the
             table has a column for each measure.
+        measures: those that the sweep file asks for.
     """
 
     dimensions: tuple[Dimension, ...]
     entries: tuple[SweepEntry, ...]
     rows: tuple[str, ...]
     columns: tuple[str, ...] = ()
+    measures: tuple[Measure, ...] = ()
 
     @property
     def runs(self) -> list[PlannedRun]:
@@ -191,9 +202,20 @@ class Sweep:
         return [run for runs in zip(*(entry.runs for entry in self.entries), strict=True) for run in runs]
 
 
-def read_sweep_file(path: Path, *, short: bool = False, models: DataModels | None = None) -> Sweep:
-    """Read a sweep file. Relative paths start at its folder. This raises the same errors as ``sweep_of``."""
-    return sweep_of(read_toml(path), path.parent, short=short, models=models)
+def read_sweep_file(
+    path: Path, *, short: bool = False, models: DataModels | None = None, changes: Settings | None = None
+) -> Sweep:
+    """Read a sweep file. Relative paths start at its folder. This raises the same errors as ``sweep_of``.
+
+    Args:
+        changes: replace keys at the top of the file, unless they are empty or false.
+    """
+    return sweep_of(with_changes(read_toml(path), changes or {}), path.parent, short=short, models=models)
+
+
+def with_changes(content: Settings, changes: Settings) -> dict[str, Any]:
+    """Return the content of a sweep file with those of these keys that are neither empty nor false."""
+    return {**content, **{name: value for name, value in changes.items() if value}}
 
 
 def sweep_of(content: Settings, folder: Path, *, short: bool = False, models: DataModels | None = None) -> Sweep:
@@ -218,12 +240,51 @@ def sweep_of(content: Settings, folder: Path, *, short: bool = False, models: Da
     names = [dimension.name for dimension in dimensions]
     columns = _names(content, "columns", names)
     rows = [name for name in _names(content, "rows", names) if name not in columns]
-    return Sweep(
+    if not isinstance(central := content.get(CENTRAL, False), bool):
+        raise RunFileError(f"{CENTRAL} is true or false, not {central!r}")
+    sweep = Sweep(
         tuple(dimensions),
         tuple(entries),
         (*rows, *(name for name in names if name not in (*rows, *columns))),
         columns,
+        measures_of(content.get("metric")),
     )
+    return _with_central(sweep) if central else sweep
+
+
+def _with_central(sweep: Sweep) -> Sweep:
+    """Return the sweep with a further entry for each distinct central baseline of its entries.
+
+    Raises:
+        RunFileError: the users of an entry have too many examples for a baseline.
+    """
+    digests = [central_run(entry.runs[0]).digest for entry in sweep.entries]
+    groups: dict[str, list[SweepEntry]] = {}
+    for digest, entry in zip(digests, sweep.entries, strict=True):
+        groups.setdefault(digest, []).append(entry)
+    places = {digest: at for at, digest in enumerate(groups, len(sweep.entries))}
+    entries = [replace(entry, baseline=places[digest]) for digest, entry in zip(digests, sweep.entries, strict=True)]
+    for group in groups.values():
+        labels = shared_labels(sweep, group, [dimension.name for dimension in sweep.dimensions])
+        words = (in_words(each.name, label) for each, label in zip(sweep.dimensions, labels, strict=True) if label)
+        name = ", ".join((CENTRAL, *words))
+        entries.append(SweepEntry(name, as_central(labels), group[0].settings, central_runs(group[0].runs, name)))
+    return replace(sweep, entries=tuple(entries))
+
+
+def shared_labels(sweep: Sweep, entries: Sequence[SweepEntry], names: Sequence[str]) -> tuple[str, ...]:
+    """Return the labels that these entries have in each named dimension. The text is empty if they have all of them."""
+    texts = {}
+    for at, dimension in enumerate(sweep.dimensions):
+        labels = dict.fromkeys(entry.labels[at] for entry in entries)
+        texts[dimension.name] = "" if len(labels) == len(dimension.choices) else " / ".join(labels)
+    return tuple(texts[name] for name in names)
+
+
+def as_central(labels: Sequence[str]) -> tuple[str, ...]:
+    """Return the labels of a baseline in a table: "central" fills the first empty one, or precedes the first one."""
+    place = labels.index("") if "" in labels else 0
+    return tuple(", ".join(filter(None, (CENTRAL, label))) if at == place else label for at, label in enumerate(labels))
 
 
 def settings_in(content: Settings) -> list[NamedSettings]:

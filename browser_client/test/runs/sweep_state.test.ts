@@ -17,6 +17,7 @@ const run = (seed: number, state: SweepRun['state'], round: number, final: numbe
   problem: '',
 });
 
+const federated = { rounds: 4, is_central: false, baseline: null };
 const sweep: SweepState = {
   name: 'paper',
   is_over: false,
@@ -26,8 +27,8 @@ const sweep: SweepState = {
   measure: 'final',
   dimensions: ['run'],
   entries: [
-    { name: 'a', labels: ['a'], rounds: 4, runs: [run(0, 'done', 4, 0.5), run(1, 'done', 4, 0.7)] },
-    { name: 'b', labels: ['b'], rounds: 4, runs: [run(0, 'done', 4, 0.65), run(1, 'running', 2, null)] },
+    { ...federated, name: 'a', labels: ['a'], runs: [run(0, 'done', 4, 0.5), run(1, 'done', 4, 0.7)] },
+    { ...federated, name: 'b', labels: ['b'], runs: [run(0, 'done', 4, 0.65), run(1, 'running', 2, null)] },
   ],
 };
 

@@ -52,10 +52,11 @@ def test_labels_that_only_the_person_explains_are_guessed(tmp_path):
     data = visits(tmp_path, user="patient")
     folds = plan_folds(run_of_arguments(None, {}, data, None), 5, tmp_path)
     assert sorted(user for fold in folds for user in fold.held_out) == sorted(f"p{at}" for at in range(60))
-    for run, held_out in folds:
+    for run, held_out, _ in folds:
         training = load_dataset(run.sources.users)
         assert run.config.users == len(users_in(training.manifest) - set(held_out)) == 48
         assert np.allclose([training.examples.mean(), training.examples.std()], [0, 1], atol=1e-4)
-    result = fedbus.cross_validate(data=data, rounds=20, workers=1)
+    result = fedbus.cross_validate(data=data, rounds=20, workers=1, central=True, metric=["final", "auc"])
+    assert result.table()[["auc", "central_accuracy", "central_auc"]].notna().all(axis=None)
     assert 0.35 < result.mean < 0.65
     assert result.table()["examples"].to_list() == [240] * 5

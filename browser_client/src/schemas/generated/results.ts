@@ -73,7 +73,14 @@ export const SweepRun = record({
 export type SweepRun = Checked<typeof SweepRun>;
 
 /** The runs with the same settings, one for each seed. Python calls it `EntryState`. */
-export const SweepEntry = record({ name: text(), labels: list(text()), rounds: integer(1), runs: list(SweepRun, 1) });
+export const SweepEntry = record({
+  name: text(),
+  labels: list(text()),
+  rounds: integer(1),
+  runs: list(SweepRun, 1),
+  is_central: withDefault(flag, false),
+  baseline: optional(integer(0)),
+});
 export type SweepEntry = Checked<typeof SweepEntry>;
 
 /** All runs of a sweep. */

@@ -7,6 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.tools.experiments.results import SweepResults
 from fedbus.agents.tools.experiments.scores import RunScores
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
@@ -23,9 +26,10 @@ def scores(
 ) -> RunScores:
     """The scores of a run whose best model and loss follow from the final accuracy."""
     model = hashlib.sha256(repr((final, seed)).encode()).hexdigest()
-    return RunScores(
-        seed, kind, 2, final, final + 0.01, 1 - final, model, dataset, 100, final - 0.01, users, has_personal
-    )
+    accuracy = np.array([0, final + 0.01, final - 0.04, final])
+    curves = {Criterion(): accuracy, Criterion("loss"): 1 - accuracy}
+    costs = {"rounds": np.arange(4.0), "megabytes": 2.5 * np.arange(4.0)}
+    return RunScores(seed, kind, model, dataset, 100, curves, 1, curves, costs, users=users, has_personal=has_personal)
 
 
 def results(finals: Sequence[float | None], **content: Any) -> SweepResults:

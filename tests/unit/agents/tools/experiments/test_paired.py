@@ -9,6 +9,7 @@ import pytest
 from scipy import stats
 
 from fedbus.agents.core.views.metric import ACCURACY, R2
+from fedbus.agents.tools.experiments.measures import FINAL, LOSS, PLAIN, POINTS
 from fedbus.agents.tools.experiments.paired import (
     column_texts,
     detectable,
@@ -58,38 +59,38 @@ def test_the_named_number_of_seeds_detects_the_difference_with_a_power_of_80_per
 
 def test_a_clear_difference_is_stated_with_its_interval():
     difference = paired_difference([0.70, 0.71, 0.72], [0.712, 0.723, 0.731])
-    assert verdict(difference, "final", ACCURACY) == "B is better by 1.2 points (1.0 to 1.4)"
-    assert interval_text(difference, points=True) == "+1.2 points (95% interval +1.0 to +1.4)"
+    assert verdict(difference, FINAL, ACCURACY) == "B is better by 1.2 points (1.0 to 1.4)"
+    assert interval_text(difference, POINTS) == "+1.2 points (95% interval +1.0 to +1.4)"
     swapped = paired_difference([0.712, 0.723, 0.731], [0.70, 0.71, 0.72])
-    assert verdict(swapped, "final", ACCURACY) == "A is better by 1.2 points (1.0 to 1.4)"
+    assert verdict(swapped, FINAL, ACCURACY) == "A is better by 1.2 points (1.0 to 1.4)"
 
 
 def test_rounding_errors_are_no_difference():
     difference = paired_difference([0.1, 0.3, 0.5], [0.3, 0.1, 0.5 + 1e-16])
-    assert interval_text(difference, points=True).startswith("0.0 points (95%")
+    assert interval_text(difference, POINTS).startswith("0.0 points (95%")
     two = paired_difference([0.1, 0.3], [0.3, 0.1])
-    assert verdict(two, "final", ACCURACY).startswith("the mean difference is 0, but no interval")
+    assert verdict(two, FINAL, ACCURACY).startswith("the mean difference is 0, but no interval")
 
 
 def test_a_column_has_one_precision():
-    assert column_texts([0.0123, -0.00004, 0.0], points=False) == ["+0.012", "-0.000", "0.000"]
-    assert column_texts([0.00004, -0.0000123], points=False) == ["+0.00004", "-0.00001"]
-    assert column_texts([0.012, -0.1], points=True) == ["+1.2", "-10.0"]
-    assert column_texts([0.0, 0.0], points=True) == ["0.0", "0.0"]
+    assert column_texts([0.0123, -0.00004, 0.0], PLAIN) == ["+0.012", "-0.000", "0.000"]
+    assert column_texts([0.00004, -0.0000123], PLAIN) == ["+0.00004", "-0.00001"]
+    assert column_texts([0.012, -0.1], POINTS) == ["+1.2", "-10.0"]
+    assert column_texts([0.0, 0.0], POINTS) == ["0.0", "0.0"]
 
 
 def test_a_lower_loss_is_better():
     difference = paired_difference([0.50, 0.51, 0.52], [0.40, 0.41, 0.43])
-    assert verdict(difference, "loss", ACCURACY).startswith("B is better by 0.097 (")
+    assert verdict(difference, LOSS, ACCURACY).startswith("B is better by 0.097 (")
 
 
 def test_without_a_difference_the_sentence_says_how_many_seeds_would_show_one():
     difference = paired_difference([0.70, 0.71, 0.72, 0.70], [0.71, 0.70, 0.73, 0.69])
     seeds = pairs_to_detect(0.005, difference.deviation)
-    assert verdict(difference, "final", ACCURACY) == f"no difference shown; about {seeds} seeds would detect 0.5 points"
-    assert verdict(difference, "final", R2).endswith("would detect 0.010")
+    assert verdict(difference, FINAL, ACCURACY) == f"no difference shown; about {seeds} seeds would detect 0.5 points"
+    assert verdict(difference, FINAL, R2).endswith("would detect 0.010")
     assert verdict(
-        difference, "final", ACCURACY, detect=0.5
+        difference, FINAL, ACCURACY, detect=0.5
     ) == "no difference shown; 4 seeds detect differences from " + (
         f"{100 * detectable(difference.deviation, 4):.1f} points"
     )
@@ -98,14 +99,14 @@ def test_without_a_difference_the_sentence_says_how_many_seeds_would_show_one():
 def test_fewer_than_three_seeds_give_no_interval():
     difference = paired_difference([0.7, 0.7], [0.8, 0.7])
     assert difference.low is None
-    assert "no interval is possible with fewer than 3 seeds" in verdict(difference, "final", ACCURACY)
+    assert "no interval is possible with fewer than 3 seeds" in verdict(difference, FINAL, ACCURACY)
 
 
 def test_equal_results_differ_by_exactly_zero():
     same = [0.7, 0.8, 0.9]
-    assert "exactly 0" in verdict(paired_difference(same, same), "final", ACCURACY)
+    assert "exactly 0" in verdict(paired_difference(same, same), FINAL, ACCURACY)
 
 
 def test_a_difference_below_a_tenth_of_a_point_is_not_shown_as_zero():
     difference = paired_difference([0.7, 0.7, 0.7], [0.70004, 0.70004, 0.70005])
-    assert verdict(difference, "final", ACCURACY).startswith("B is better by 0.004 points")
+    assert verdict(difference, FINAL, ACCURACY).startswith("B is better by 0.004 points")

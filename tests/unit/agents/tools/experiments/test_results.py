@@ -10,12 +10,14 @@ from typing import Any
 
 import pytest
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame, as_pandas, as_polars
 from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
+from fedbus.agents.tools.experiments.measures import LATE, USERS
 from fedbus.agents.tools.experiments.results import SweepResults, safe_csv, text_table, write_tables
 from fedbus.agents.tools.experiments.scores import scores_of, spread_of
 from fedbus.bus.process.files import HEAD_BYTES, OutputTakenError
+from fedbus.bus.schemas.envelope import Stored
 from fedbus.testing import simulate
 from tests.unit.agents.tools.experiments.made_up import results, scores
 
@@ -36,16 +38,12 @@ def test_mean_and_sample_standard_deviation_over_the_seeds():
 
 def test_late_accuracy_is_the_mean_of_the_last_ten_rounds():
     run = simulate(users=2, images_per_user=5, rounds=12, evaluated=50, training={"learning_rate": 0.05})
-    events = [event.data for event in run.events()]
-    evaluated = [data for data in events if isinstance(data, ModelEvaluated)]
-    started = next(data for data in events if isinstance(data, RunStarted))
-    finished = next(data for data in events if isinstance(data, RunFinished))
-    accuracies = {data.round: data.updated.accuracy for data in evaluated}
-    assert scores_of(started, finished, evaluated).late == pytest.approx(
-        sum(accuracies[number] for number in range(3, 13)) / 10
-    )
+    events = [Stored(at, event.time, event) for at, event in enumerate(run.events(), 1)]
+    accuracies = {d.round: d.updated.accuracy for each in events if isinstance(d := each.event.data, ModelEvaluated)}
+    assert scores_of(events, {}).of(LATE) == pytest.approx(sum(accuracies[number] for number in range(3, 13)) / 10)
     # Round 0 is the base model, which does not count.
-    assert scores_of(started, finished, evaluated[:2]).late == accuracies[1]
+    early = [each for each in events if getattr(each.event.data, "round", 0) < 2]
+    assert scores_of(early, {}).of(LATE) == accuracies[1]
 
 
 def test_one_seed_has_no_deviation():
@@ -72,15 +70,15 @@ def test_the_accuracy_of_the_users_has_a_column_if_it_was_measured():
         runs[0].digest: scores(0.5, users=0.4),
         runs[1].digest: scores(0.5, users=0.8, has_personal=True),
     }
-    measured = SweepResults(made.sweep, scored)
+    measured = SweepResults(made.sweep, scored, USERS)
     table = text_table(measured)
     assert table.headings[:3] == ["rounds", "users' accuracy (%)", "final accuracy (%)"]
     assert [row[1] for row in table.rows] == ["40.0", "80.0"]
     assert "shared model" in table.caption
-    assert measured.best_so_far("users") == "best so far: rounds 2, users' accuracy 80.0%"
-    assert [row[-2] for row in measured.table().rows] == [0.4, 0.8]
-    assert [row[-1] for row in measured.run_table().rows] == [0.4, 0.8]
-    assert [row[-2] for row in made.table().rows] == [None, None]
+    assert measured.best_so_far() == "best so far: rounds 2, users' accuracy 80.0%"
+    assert as_frame(measured.table())["users_accuracy_mean"].tolist() == [0.4, 0.8]
+    assert as_frame(measured.run_table())["users_accuracy"].tolist() == [0.4, 0.8]
+    assert as_frame(made.table())["users_accuracy_mean"].isna().all()
 
 
 def test_missing_seeds_are_named():
@@ -125,7 +123,7 @@ def test_the_digest_of_a_table_depends_on_every_model():
 def test_all_tables_are_written(tmp_path: Path):
     made = results([0.1, 0.2], grid={"rounds": [1, 2]})
     names = [path.name for path in write_tables(made, tmp_path / "new")]
-    assert names == ["results.csv", "runs.csv", "table.md", "table.tex"]
+    assert names == ["results.csv", "runs.csv", "curves.csv", "table.md", "table.tex"]
     assert (tmp_path / "new" / "runs.csv").read_text().splitlines()[1].startswith("1,0,0.1,0.11,0.9,")
 
 

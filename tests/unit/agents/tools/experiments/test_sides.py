@@ -15,7 +15,9 @@ from fedbus.agents.tools.experiments.comparison import (
     Comparison,
     check_sides,
 )
-from fedbus.agents.tools.experiments.scores import Measure, RunScores, choose_measure
+from fedbus.agents.tools.experiments.measures import BEST, FINAL, USERS, Measure, measures_of
+from fedbus.agents.tools.experiments.scores import RunScores
+from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import Side, both_sides, changes_of, seeds_to_compare
 from tests.small_data import few_held_out
 from tests.unit.agents.tools.experiments.made_up import scores
@@ -25,9 +27,9 @@ def sides(first: str, second: str, seeds: int = 2, **options: Any) -> tuple[Side
     return both_sides((first, second), range(seeds), folder=Path(), options=options)
 
 
-def measure_for(wanted: Measure | None, *both: Side) -> tuple[Measure, str]:
+def measure_for(wanted: str | None, *both: Side) -> tuple[Measure, str]:
     notes: list[str] = []
-    return choose_measure(wanted, [side.configs_or_scores for side in both], notes.append), "".join(notes)
+    return choose_measure(measures_of(wanted), [side.all_runs for side in both], notes.append), "".join(notes)
 
 
 def test_changes_are_named_as_in_run_files_or_by_their_last_part():
@@ -113,7 +115,7 @@ def test_personal_models_are_compared_by_the_accuracy_of_their_users():
     shared = Side("a", finished={0: scores(0.5, users=0.4)})
     personal = Side("b", finished={0: scores(0.5, users=0.8, has_personal=True)})
     measure, note = measure_for(None, shared, personal)
-    assert (measure, note) == ("users", "")
+    assert (measure, note) == (USERS, "")
     comparison = Comparison(shared, personal, measure)
     assert comparison.texts() == [("0", "40.0%", "80.0%", "+40.0")]
     assert comparison.notes == ["A and B end with the same shared models, bit for bit."]
@@ -122,28 +124,23 @@ def test_personal_models_are_compared_by_the_accuracy_of_their_users():
 
 
 def test_best_accuracies_of_two_definitions_are_not_compared_without_a_note():
-    old, new = replace(scores(0.5), best_is_independent=False), scores(0.6)
+    old, new = replace(scores(0.5), reported={}), scores(0.6)
 
-    def notes(first: RunScores, second: RunScores, measure: Measure = "best") -> list[str]:
+    def notes(first: RunScores, second: RunScores, measure: Measure = BEST) -> list[str]:
         a, b = Side("a", finished={0: first}), Side("b", finished={0: second})
         return Comparison(a, b, measure).notes
 
     assert notes(old, new) == notes(new, old) == [MIXED_BEST]
-    assert (
-        notes(new, scores(0.4))
-        == notes(old, replace(scores(0.4), best_is_independent=False))
-        == notes(old, new, "final")
-        == []
-    )
+    assert notes(new, scores(0.4)) == notes(old, replace(scores(0.4), reported={})) == notes(old, new, FINAL) == []
 
 
 def test_what_the_accuracy_does_not_show_is_said_before_the_start():
     measure, note = measure_for(None, *sides("fedavg", "ditto=0.1"))
-    assert measure == "final"
+    assert measure == FINAL
     assert "held_back = 0.2" in note
-    assert measure_for(None, *sides("fedavg", "ditto=0.1", held_back=0.2)) == ("users", "")
+    assert measure_for(None, *sides("fedavg", "ditto=0.1", held_back=0.2)) == (USERS, "")
     assert "metric users" in measure_for("best", *sides("fedavg", "ditto=0.1", held_back=0.2))[1]
-    assert measure_for(None, *sides("fedavg", "fedadam", held_back=0.2)) == ("final", "")
+    assert measure_for(None, *sides("fedavg", "fedadam", held_back=0.2)) == (FINAL, "")
     with pytest.raises(RunFileError, match="not measured"):
         measure_for("users", *sides("fedavg", "held_back=0.2"))
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone
+from fedbus.agents.tools.experiments.measures import BASIC, USERS
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import MEASURES
 from fedbus.agents.tools.experiments.state_file import STATE, StateWriter, read_state
 from tests.unit.agents.tools.experiments.made_up import results, scores
 
@@ -16,12 +16,12 @@ def test_the_state_has_the_chosen_measure_and_all_scores(tmp_path: Path):
     progress = ExperimentProgress(sweep.runs)
     finished = scores(0.5, users=0.8, has_personal=True)
     progress.apply(RunDone(sweep.runs[0], finished))
-    StateWriter(tmp_path, sweep, RunRecordings(tmp_path / "runs"), "users").write(progress, is_over=True)
+    StateWriter(tmp_path, sweep, RunRecordings(tmp_path / "runs"), USERS).write(progress, is_over=True)
     state = read_state(tmp_path)
     assert state.measure == "users"
     run = state.entries[0].runs[0]
-    assert {measure: getattr(run, measure) for measure in MEASURES} == {
-        measure: finished.of(measure) for measure in MEASURES
+    assert {measure: getattr(run, measure) for measure in BASIC} == {
+        name: finished.of(measure) for name, measure in BASIC.items()
     }
 
 

@@ -1,0 +1,113 @@
+"""Train the central baseline of a run: the same model, on the examples of all its users in one place.
+
+The baseline is a simulation with one user. This user has exactly the examples that the run's users train on, with the
+same labels, also the wrong ones. It takes ``epochs`` passes over them in each round, so it trains as much as the run
+does if every user takes part in every round.
+
+It trains on all examples in batches, also if the run's users train only on misclassified images. A single learner that
+saw only its mistakes for a whole round would forget everything else.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.rounds.task_labels import with_task_labels
+from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RoundPlanned, RunStarted
+from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, LabellingSpec, RunConfig, Steps
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.runtime.run_control.run_file import RunFileError, objects_of
+from fedbus.agents.runtime.run_control.run_setup import read_sources
+from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, with_digest
+from fedbus.agents.tools.simulation.arrivals import InOrder
+from fedbus.agents.tools.simulation.copied_sources import CopiedSources
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, _prepare, complete, simulate
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.bus.interface import JSON_TYPE
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
+
+_FEDERATED: dict[str, Any] = {
+    **dict.fromkeys(("fraction", "quorum", "asynchronous", "strategy", "strategy_settings", "equal_weights"), True),
+    **dict.fromkeys(("max_update_norm", "over_norm", "clip_to_median", "attack", "protection"), True),
+    "training": {"proximal", "personal", "ditto", "encoding", "time_limit_s", "stragglers"},
+}
+"""Settings that only federated training has. A baseline has their defaults."""
+
+
+def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
+    """Return the baseline of a run. Runs that differ only in federated settings get baselines with the same digest."""
+    settings = run.config.model_dump(exclude=_FEDERATED)
+    settings["training"] |= Steps("all", run.config.steps.batch_size or DEFAULT_BATCH_SIZE, 0)._asdict()
+    config = RunConfig.model_validate(settings)
+    speed = run.speed._replace(together=False)
+    return with_digest(replace(run, label=label, config=config, devices="", speed=speed, is_central=True))
+
+
+def central_runs(runs: Sequence[PlannedRun], label: str = CENTRAL) -> tuple[PlannedRun, ...]:
+    """Return the baselines of runs that differ only in their seeds. Raise RunFileError if they would be too large."""
+    first = central_run(runs[0], label)
+    config, trained = first.config, 1 - first.config.held_back
+    if config.users * config.images_per_user * trained > MAX_IMAGES_PER_USER:
+        # With the partition by-user, this product is only an upper limit.
+        _check_size(round(sum(map(len, read_sources(config, first.sources).owned)) * trained))
+    return first, *(central_run(run, label) for run in runs[1:])
+
+
+def _check_size(examples: int) -> None:
+    if examples > MAX_IMAGES_PER_USER:
+        raise RunFileError(
+            f"the central baseline trains on at most {MAX_IMAGES_PER_USER:,} examples, and the users have {examples:,}",
+            hint="use fewer users or fewer examples per user, or leave the baseline out",
+        )
+
+
+def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> tuple[SimulatedBus, Sequence[Stored]]:
+    """Simulate a baseline. Also return events with its models and the original users, to measure each of these.
+
+    Raises:
+        FedbusError: the users have too many examples, or see ``simulate``.
+    """
+    objects = MemoryObjects()
+    bus = MemoryBus(EventLog(InOrder().clock), objects)
+    started = complete(_prepare(bus, name, run.config, run.sources, Simulated()))
+    events = list(bus.log)
+    dataset, size = _pooled(run, started, events, objects)
+    stored = objects.add(dataset.model_dump_json().encode(), JSON_TYPE)
+    alone = {"users": 1, "images_per_user": size, "held_back": 0.0, "labelling": LabellingSpec(error_rate=0)}
+    sources = objects_of(started.model_copy(update={"dataset": stored}))
+    copies = CopiedSources(objects, run.sources.artifacts)
+    simulated = simulate(name, run.config.model_copy(update=alone), sources, options, copies)
+    models = [each for each in simulated.bus.log if isinstance(each.event.data, RoundPlanned | ModelPublished)]
+    return simulated, [*events, *models]
+
+
+def _pooled(
+    run: PlannedRun, started: RunStarted, events: Sequence[Stored], objects: MemoryObjects
+) -> tuple[RunDataset, int]:
+    """Store the training examples of all users as those of one user. Return the dataset and their number."""
+    task_type = open_task_type(run.config.kind, load_manifest(run.sources.artifacts, verify=False).model)
+    parts, labels = [], list[int]()
+    for stored in events:
+        if isinstance(data := stored.event.data, ImagesLabelled):
+            trained = {
+                at: label for at, label in enumerate(with_task_labels(started, data).labels) if label is not None
+            }
+            parts.append(task_type.decode(objects.read(data.shard)).examples[list(trained)])
+            labels += trained.values()
+    _check_size(len(labels))
+    user = UserShard(user=CENTRAL, shard=objects.add(encode_examples(np.concatenate(parts)), MEDIA_TYPE))
+    truth = objects.add(json.dumps({CENTRAL: labels}).encode(), JSON_TYPE)
+    dataset = RunDataset.model_validate_json(objects.read(started.dataset))
+    return dataset.model_copy(update={"users": (user,), "truth": truth, "partition": CENTRAL}), len(labels)

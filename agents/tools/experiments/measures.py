@@ -1,0 +1,133 @@
+"""The measures by which experiments compare runs: the grammar of ``--metric``, and their names and units.
+
+A measure is ``[final-|best-|late-]SCORE``, ``users``, or ``COST[-until-[SCORE=]VALUE]``. A score is a ``Criterion``,
+and accuracy if it is left out. A cost is ``rounds``, ``megabytes`` or ``seconds``.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
+from fedbus.agents.core.views.metric import Metric, metric_by
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.analysis.text_tables import NONE
+
+FORMS = (
+    "final, best, late, loss, users, precision, recall, f1 or auc; one class as in recall:fraud; best- or late- before "
+    "a score, as in late-f1; rounds, megabytes or seconds, also as in megabytes-until-0.8 or rounds-until-f1=0.7"
+)
+MOMENTS = ("final", "best", "late")
+"""The rounds that a score can be from: the last, the run's best, or the mean of the last ten."""
+
+
+class Unit(NamedTuple):
+    """How differences of a measure are written.
+
+    Attributes:
+        factor: multiplies a value, such as 100 for percentage points.
+        digits: the usual decimal places.
+        detect: the difference that a larger comparison should show, if a comparison shows none.
+    """
+
+    factor: int
+    digits: int
+    suffix: str
+    detect: float
+
+
+POINTS, PLAIN = Unit(100, 1, " points", 0.005), Unit(1, 3, "", 0.01)
+COSTS = {"rounds": Unit(1, 1, " rounds", 1), "megabytes": Unit(1, 2, " MB", 1), "seconds": Unit(1, 1, " s", 1)}
+
+
+class Measure(NamedTuple):
+    """One number of a finished run. Its methods take the run's own metric, which is accuracy or R².
+
+    Attributes:
+        kind: one of ``MOMENTS`` or ``COSTS``, or ``users`` for the mean accuracy of the users on held-back examples.
+        target: the value of the criterion until which a cost counts. Without it, the cost is that of the whole run.
+    """
+
+    kind: str = "final"
+    criterion: Criterion = Criterion()
+    target: float | None = None
+
+    @classmethod
+    def parse(cls, text: str) -> Measure:
+        """Read a measure. Raise RunFileError if the text is none."""
+        kind, dash, rest = text.partition("-")
+        try:
+            if not dash and kind in (*MOMENTS, *COSTS, "users"):
+                return cls(kind)
+            if kind not in COSTS or not rest.startswith("until-"):
+                return cls(kind, Criterion.parse(rest)) if kind in MOMENTS else cls("final", Criterion.parse(text))
+            score, _, value = rest.removeprefix("until-").rpartition("=")
+            criterion, target = Criterion.parse(score or DEFAULT_CRITERION), float(value)
+        except ValueError:
+            raise RunFileError(f"metric is the name of a result, not {text!r}", hint=f"use {FORMS}") from None
+        if not 0 <= target < math.inf or (criterion.is_more_better and target > 1):
+            raise RunFileError(f"no run can reach {value} in the metric {text}", hint="write 80 % as 0.8")
+        return cls(kind, criterion, target)
+
+    @property
+    def is_more_better(self) -> bool:
+        """Whether the better of two runs has the higher value."""
+        return self.kind not in COSTS and self.criterion.is_more_better
+
+    def score(self, metric: Metric) -> Metric:
+        """Return the name, the key and the format of the criterion."""
+        return metric if self.criterion == Criterion() else metric_by(self.criterion)
+
+    def name(self, metric: Metric) -> str:
+        """Return its name in texts, such as "best accuracy" or "rounds until mean F1 70.0%"."""
+        score = self.score(metric)
+        if self.kind in COSTS:
+            return self.kind if self.target is None else f"{self.kind} until {score.named(self.target)}"
+        if self.kind == "best" and self.criterion != Criterion():
+            return f"{score.name} in the best round"
+        return f"users' {score.name}" if self.kind == "users" else f"{self.kind} {score.name}"
+
+    def heading(self, metric: Metric) -> str:
+        """Return its name above a column of ``number_texts``."""
+        return self.name(metric) + (" (%)" if self.unit(metric) is POINTS else "")
+
+    def key(self, metric: Metric) -> str:
+        """Return its name in files for programs, such as ``final_recall:fraud`` or ``rounds_until_accuracy_0.8``."""
+        if self.kind not in COSTS:
+            return f"{self.kind}_{self.score(metric).key}"
+        return (
+            f"total_{self.kind}" if self.target is None else f"{self.kind}_until_{self.score(metric).key}_{self.target}"
+        )
+
+    def unit(self, metric: Metric) -> Unit:
+        """Return the unit of its differences."""
+        return COSTS.get(self.kind) or (POINTS if self.score(metric).is_percentage else PLAIN)
+
+    def number_texts(self, values: Sequence[float], metric: Metric) -> list[str]:
+        """Format finite values without their unit. A cost below 0.1 keeps two significant digits of the first value."""
+        factor, digits, *_ = self.unit(metric)
+        if self.kind in COSTS and values[0] > 0:
+            digits = max(digits, 1 - math.floor(math.log10(values[0])))
+        return [f"{factor * value:.{digits}f}" for value in values]
+
+    def text(self, value: float | None, metric: Metric) -> str:
+        """Format a value, such as "74.2%". An infinite cost is that of a target which the run never reached."""
+        if value is None or math.isinf(value):
+            return NONE if value is None else "never"
+        return self.number_texts([value], metric)[0] + ("%" if self.unit(metric) is POINTS else "")
+
+
+FINAL, BEST, LATE, USERS = (Measure(kind) for kind in (*MOMENTS, "users"))
+LOSS = Measure("final", Criterion("loss"))
+BASIC = {"final": FINAL, "best": BEST, "loss": LOSS, "late": LATE, "users": USERS}
+"""The measures that the first columns of the CSV files and the dashboard have, by name."""
+Metrics = str | Sequence[str] | None
+"""The name of a measure, or several names."""
+
+
+def measures_of(names: Metrics) -> tuple[Measure, ...]:
+    """Return the measures with these names, each once. Raise RunFileError if one is unknown."""
+    listed = [] if names is None else names if isinstance(names, list | tuple) else [names]
+    return tuple(dict.fromkeys(Measure.parse(str(name)) for name in listed))

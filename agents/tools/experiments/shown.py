@@ -1,0 +1,98 @@
+"""Choose the measures that an experiment shows, check them before its start, and say what readers have to know."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.views.classes import rare_classes
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.experiments.measures import FINAL, USERS, Measure
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.scores import MAX_CLASSES, RunScores, common_metric
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.artifacts.task_type_names import REGRESSION
+
+AnyRun = PlannedRun | RunScores
+
+
+def choose_measure(
+    wanted: Sequence[Measure], groups: Sequence[Sequence[AnyRun]], report: Callable[[str], object]
+) -> Measure:
+    """Return the first measure to show. Default: ``users`` if there are personal models and it can be measured.
+
+    Args:
+        groups: the planned and finished runs of a sweep, or those of each method of a comparison.
+        report: called with a warning if the measures leave out the users' personal models.
+
+    Raises:
+        RunFileError: a group has no run with one of the wanted measures.
+    """
+    for group in groups:
+        for criterion in dict.fromkeys(measure.criterion for measure in wanted):
+            if group and all(_problem(criterion, run) for run in group):
+                raise RunFileError(f"the runs have no {criterion}", hint=_problem(criterion, group[0]))
+    is_measured = all(any(map(_measures_users, group)) for group in groups)
+    is_personal = any(
+        run.has_personal if isinstance(run, RunScores) else run.config.training.has_personal_models
+        for group in groups
+        for run in group
+    )
+    how = "simulate with held_back = 0.2, which keeps a fifth of each user's examples for it"
+    if USERS in wanted and not is_measured:
+        raise RunFileError("the accuracy of the users is not measured in these runs", hint=how)
+    measures = wanted or [USERS if is_personal and is_measured else FINAL]
+    if is_personal and USERS not in measures:
+        report(
+            "The users have personal models, but the accuracy is that of the shared model. To see the accuracy of the "
+            f"users' own models, {'the metric users shows it' if is_measured else how}."
+        )
+    return measures[0]
+
+
+def _problem(criterion: Criterion, run: AnyRun) -> str:
+    """Return why a run has no value for a criterion, and what to do. Return "" if it has one."""
+    if isinstance(run, RunScores):
+        if criterion in run.curves:
+            return ""
+        problem = criterion.problem_with([*run.classes], is_quantity=run.task_type == REGRESSION) if run.classes else ""
+        return problem or "their recordings lack it: simulate them again, or choose another metric"
+    classes = load_manifest(run.sources.artifacts, verify=False).model.classes
+    if criterion.class_name and len(classes) > MAX_CLASSES and criterion != run.config.criterion:
+        return f'with more than {MAX_CLASSES} classes, a class needs the setting best_by = "{criterion}"'
+    return criterion.problem_with(classes, is_quantity=run.config.kind == REGRESSION)
+
+
+def _measures_users(run: AnyRun) -> bool:
+    if isinstance(run, RunScores):
+        return run.users is not None
+    return run.config.held_back > 0 and run.config.kind != REGRESSION
+
+
+def for_rare_class(runs: Collection[RunScores]) -> list[Measure]:
+    """Return the measures that a default table adds for the rarest class, if one is rare. Accuracy hides it."""
+    classes = next((run.classes for run in runs), {})
+    rarest = [[*classes][at] for at in rare_classes([*classes.values()])[:1]]
+    measures = [
+        Measure("final", Criterion(measure, name)) for name in rarest for measure in ("recall", "precision", "auc")
+    ]
+    return [measure for measure in measures if all(measure.criterion in run.curves for run in runs)]
+
+
+def notes_on(measures: Sequence[Measure], runs: Collection[RunScores]) -> list[str]:
+    """Return what a reader has to know about these measures of these runs, as parts of a caption."""
+    metric, notes = common_metric(runs), []
+    if any(run.has_stop_rule and run.reported for run in runs) and any(m.kind in ("final", "late") for m in measures):
+        notes.append("runs with a stop rule are measured on the half of the held-out examples that did not stop them")
+    halved = [run for run in runs if run.reported]
+    if biased := [each.name(metric) for each in measures if not all(run.is_independent(each) for run in halved)]:
+        notes.append(f"{', '.join(biased)}: on all held-out examples, half of which chose the round")
+    if any(measure.kind == "seconds" for measure in measures):
+        notes.append(seconds_note(runs))
+    return notes
+
+
+def seconds_note(runs: Collection[RunScores]) -> str:
+    """Return which clock has measured the seconds of these runs."""
+    clocks = {"the virtual time of devices" if run.is_virtual else "wall time" for run in runs if not run.is_central}
+    return f"seconds are {' or '.join(sorted(clocks)) or 'not measured'}"

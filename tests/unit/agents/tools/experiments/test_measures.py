@@ -1,0 +1,108 @@
+"""The names of metrics, their values, and how tables and comparisons show them."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.views.metric import ACCURACY
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.analysis.tables import as_frame
+from fedbus.agents.tools.experiments.comparison import Comparison
+from fedbus.agents.tools.experiments.measures import Measure
+from fedbus.agents.tools.experiments.results import SweepResults, text_table
+from fedbus.agents.tools.experiments.scores import RunScores
+from fedbus.agents.tools.experiments.shown import choose_measure, notes_on
+from fedbus.agents.tools.experiments.sides import Side
+from tests.unit.agents.tools.experiments.made_up import results, scores
+
+
+@pytest.mark.parametrize(
+    ("text", "name", "key"),
+    [
+        ("final", "final accuracy", "final_accuracy"),
+        ("loss", "final loss", "final_loss"),
+        ("late-f1", "late mean F1", "late_f1"),
+        ("recall:T-shirt/top", "final recall of T-shirt/top", "final_recall:T-shirt/top"),
+        ("best-auc:a:b", "AUC of a:b in the best round", "best_auc:a:b"),
+        ("megabytes", "megabytes", "total_megabytes"),
+        ("rounds-until-0.8", "rounds until accuracy 80.0%", "rounds_until_accuracy_0.8"),
+        ("seconds-until-recall:<=50K=0.5", "seconds until recall of <=50K 50.0%", "seconds_until_recall:<=50K_0.5"),
+    ],
+)
+def test_a_metric_has_a_name_and_a_key(text: str, name: str, key: str):
+    measure = Measure.parse(text)
+    assert (measure.name(ACCURACY), measure.key(ACCURACY)) == (name, key)
+
+
+@pytest.mark.parametrize(
+    "text", ["", "best-", "users-f1", "loss:a", "rounds-f1", "rounds-until-", "rounds-until-80", "rounds-until-nan"]
+)
+def test_other_texts_are_no_metrics(text: str):
+    with pytest.raises(RunFileError, match="metric"):
+        Measure.parse(text)
+
+
+def test_a_cost_counts_until_the_first_round_that_reaches_the_target():
+    run = scores(0.7)
+    names = ("rounds-until-0.7", "megabytes-until-0.7", "rounds-until-0", "rounds-until-loss=0.3", "rounds-until-0.9")
+    assert [run.of(Measure.parse(name)) for name in names] == [1, 2.5, 1, 1, math.inf]
+    assert run.of(Measure.parse("megabytes")) == 7.5
+
+
+def test_seeds_that_miss_the_target_are_counted_and_leave_no_mean():
+    made = results([0.8, 0.8, 0.8, 0.5], grid={"rounds": [1, 2]}, seeds=2, metric=["megabytes-until-0.75", "final"])
+    table = text_table(made)
+    assert table.headings == ["rounds", "megabytes until accuracy 75.0%", "final accuracy (%)"]
+    assert [row[1] for row in table.rows] == ["2.50 ± 0.00", "never in 1 of 2 seeds"]
+    frame, key = as_frame(made.table()), "megabytes_until_accuracy_0.75"
+    assert frame[f"{key}_never"].tolist() == [0, 1]
+    assert frame[f"{key}_mean"].isna().tolist() == [False, True]
+    assert as_frame(made.run_table())[key].tolist() == [2.5, 2.5, 2.5, math.inf]
+
+
+def test_several_metrics_stand_below_each_other_in_a_table_with_columns():
+    table = text_table(results([0.1, 0.2], grid={"rounds": [1, 2]}, columns="rounds", metric=["final", "loss"]))
+    assert table.headings == ["metric", "rounds 1", "rounds 2"]
+    assert table.rows == [["final accuracy (%)", "10.0", "20.0"], ["final loss", "0.900", "0.800"]]
+
+
+def test_a_comparison_prefers_the_lower_cost_and_counts_missed_targets():
+    def compared(name: str, second: list[RunScores]) -> Comparison:
+        first = Side("a", finished={seed: scores(0.8, seed=seed) for seed in range(3)})
+        return Comparison(first, Side("b", finished=dict(enumerate(second))), Measure.parse(name))
+
+    cheap = [replace(scores(0.8), costs={"megabytes": size * np.arange(4.0)}) for size in (0.4, 0.5, 0.6)]
+    assert compared("megabytes-until-0.75", cheap).verdict == "B is better by 2.00 MB (1.75 to 2.25)"
+    missing = compared("rounds-until-0.75", [scores(0.8), scores(0.5), scores(0.8)])
+    assert missing.verdict.startswith("A missed the target with 0 of 3 seeds, and B with 1")
+    assert missing.texts()[1] == ("1", "1.0", "never", "–")
+    assert math.isnan(missing.difference.mean)
+
+
+def test_a_run_with_a_stop_rule_reports_the_half_that_did_not_stop_it():
+    run = replace(scores(0.7), reported={Criterion(): np.array([0, 0.5, 0.5, 0.65])})
+    stopped = replace(run, has_stop_rule=True)
+    assert (run.final, stopped.final) == (0.7, 0.65)
+    assert notes_on([Measure.parse("final"), Measure.parse("loss")], [stopped])[1].startswith("final loss: on all")
+
+
+def test_a_default_table_leads_with_a_rare_class():
+    made, run = results([None]), scores(0.98)
+    curves = {**run.curves, Criterion("recall", "fraud"): np.array([0, 0, 0, 0.06])}
+    rare = replace(run, curves=curves, classes={"fine": 98, "fraud": 2})
+    table = text_table(SweepResults(made.sweep, {made.sweep.runs[0].digest: rare}))
+    assert (table.headings, table.rows) == (["final recall of fraud (%)", "final accuracy (%)"], [["6.0", "98.0"]])
+
+
+def test_metrics_that_the_runs_lack_are_refused_before_the_start():
+    with pytest.raises(RunFileError, match="no recall:fraud") as caught:
+        choose_measure([Measure.parse("recall:fraud")], [results([None]).sweep.runs], print)
+    assert "use one of" in caught.value.hint
+    with pytest.raises(RunFileError, match="no auc") as caught:
+        choose_measure([Measure.parse("auc")], [[scores(0.5)]], print)
+    assert "simulate them again" in caught.value.hint
