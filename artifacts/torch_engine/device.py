@@ -19,7 +19,7 @@ _OUT_OF_MEMORY = re.compile("out of memory|can't allocate memory|ALLOC_FAILED")
 
 
 class DeviceError(FedbusError):
-    """torch cannot use the device of `--device`, or its memory is too small. The hint says what to do."""
+    """torch cannot use the device of `--device`, or its memory is too small. The message says what to do."""
 
     code = "device_unusable"
 
@@ -91,9 +91,9 @@ def computing(device: torch.device) -> Iterator[None]:
     except RuntimeError as error:
         if not _OUT_OF_MEMORY.search(str(error)):
             raise
+        # The events of a failed task have only the message, and no hint.
         raise DeviceError(
-            f"the memory of {device} is too small for this model",
-            hint="use a smaller --batch-size, train fewer layers, or end other programs that use the device",
+            f"the memory of {device} is too small: use a smaller --batch-size, or train fewer layers"
         ) from None
     finally:
         for setting, precision in zip(settings, before, strict=True):

@@ -162,7 +162,7 @@ class TorchEngine:
                     raise
                 self._most[role] = count // 2
                 unit = "users" if role == "step" else "examples"
-                log.warning("the memory of %s ran out, so a call now has at most %d %s", self._device, count // 2, unit)
+                log.warning("the memory of %s ran out, so %s per call are now %d", self._device, unit, count // 2)
         return results
 
     def _sent(self, values: NDArray[Any]) -> Tensor:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import re
 
 from fedbus.agents.tools.simulation.devices import FLEETS
@@ -49,6 +50,8 @@ def torch_device(engine: str | None, device: object, devices: object = None) -> 
         raise EngineChoiceError(f"there is no device {name!r}", hint="use cuda, cuda:N for GPU number N, mps or cpu")
     if engine == "onnxruntime":
         raise EngineChoiceError("only the engine torch takes a device", hint="omit --engine or --device")
+    # After torch, onnxruntime's training build would load its own parts for torch, and configure the root logger.
+    importlib.import_module("fedbus.artifacts.engines.sessions")
     package("torch", "torch")
     # Imported here, because torch is optional and loads slowly.
     from fedbus.artifacts.torch_engine.device import open_device

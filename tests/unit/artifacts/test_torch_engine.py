@@ -219,8 +219,8 @@ def test_calls_get_smaller_when_the_memory_runs_out(caplog: pytest.LogCaptureFix
         np.testing.assert_allclose(engine.predict(inputs), outputs, atol=1e-5)
     np.testing.assert_allclose(engine.parameters(), parameters, atol=1e-6)
     assert engine.most_users(4) == 1
-    assert "a call now has at most 1 users" in caplog.text
-    with Scarce(0), pytest.raises(DeviceError, match=r"(?s)too small.*--batch-size"):
+    assert "users per call are now 1" in caplog.text
+    with Scarce(0), pytest.raises(DeviceError, match=r"too small.*--batch-size"):
         train(engine, artifacts, engine.features)
 
 
