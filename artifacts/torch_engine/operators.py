@@ -204,7 +204,7 @@ OPERATORS: dict[str, Callable[..., Any]] = {
     "ConstantOfShape": lambda shape, *, value=0.0: torch.as_tensor(value, device="cpu").reshape(()).expand(shape),
     "Conv": partial(_conv, False),
     "ConvTranspose": partial(_conv, True),
-    "CumSum": lambda x, axis: x.cumsum(axis),
+    "CumSum": lambda x, axis: x.cumsum(axis, dtype=x.dtype),
     "DequantizeLinear": _dequantize,
     "Div": lambda a, b: torch.div(a, b, rounding_mode=None if a.is_floating_point() else "trunc"),
     "Einsum": lambda *factors, equation: torch.einsum(equation, *factors),

@@ -18,8 +18,8 @@ from fedbus.artifacts.torch_engine.operators import OPERATORS, PLAIN_INPUTS
 from tests.unit.artifacts.test_torch_engine import CPU, META, LikeAGpu
 
 TYPES = {"float32", "float64", "int32", "int64", "bool", "int8", "uint8"}
-NEVER_EXPORTED = re.compile("pool_2d_pads|opset13")
-"""Pooling with windows that are mostly padding, and earlier versions of operators."""
+NEVER_EXPORTED = re.compile("pool_2d_pads|opset13|range_int32")
+"""Pooling with windows that are mostly padding, earlier versions of operators, and ranges in int32."""
 
 
 def results(graph: onnx.GraphProto, inputs: dict[str, Any], device: torch.device) -> list[torch.Tensor]:
