@@ -140,9 +140,10 @@ def _same_run(config: Mapping[str, Any], existing: Mapping[str, Any]) -> bool:
 def _earlier_folders(folder: Path, run: str) -> Iterator[tuple[Path, Mapping[str, Any]]]:
     """Yield each offline folder of the W&B run with this id, with the content of its mark or else its whole config.
 
-    wandb names such a folder ``offline-run-YYYYMMDD_HHMMSS-ID``. Folders without a readable config are skipped.
+    wandb names such a folder ``offline-run-YYYYMMDD_HHMMSS-ID``, and appends a number if that folder exists. Folders
+    without a readable config are skipped.
     """
-    name = re.compile(rf"offline-run-\d{{8}}_\d{{6}}-{re.escape(run)}")
+    name = re.compile(rf"offline-run-\d{{8}}_\d{{6}}-{re.escape(run)}(?:-\d+)?")
     for path in folder.glob("offline-run-*"):
         if name.fullmatch(path.name) and path.is_dir() and not path.is_symlink():
             try:
