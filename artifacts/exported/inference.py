@@ -95,6 +95,11 @@ class InferenceModel:
         except (OSError, ort.Fail, ort.InvalidGraph, ort.InvalidProtobuf, ort.NoSuchFile, ort.InvalidArgument):
             raise ModelExportError(f"{_name(model)} is not an ONNX model that onnxruntime can open") from None
         except ValidationError:
+            if self.kind != DEFAULT_KIND:
+                raise ModelExportError(
+                    f"{_name(model)} is a model for {self.kind}, and only ONNX files of image models can be opened",
+                    hint="export it with --format raw, and give its parameters.f32 together with --artifacts",
+                ) from None
             raise ModelExportError(
                 f"{_name(model)} has no metadata about its input images", hint="write it with fedbus model export"
             ) from None
