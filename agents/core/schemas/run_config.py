@@ -36,6 +36,8 @@ EXAMPLE_MODEL = "microsoft/resnet-50"
 MAX_LABEL_MODEL = 1_000
 """Maximum characters of the name of a model that labels. It can be the path of a folder."""
 CriterionText = Annotated[str, AfterValidator(lambda text: str(Criterion.parse(text)))]
+_NEVER = {0: None, "0": None}
+"""How users switch off a setting that is a number."""
 
 
 def noun_for_examples(kind: str) -> str:
@@ -454,7 +456,7 @@ class RunConfig(Frozen):
         "all clients. 0: never.",
         gt=0,
         group="Aggregation",
-        spellings={0: None, "0": None},
+        spellings=_NEVER,
     )
     asynchronous: AsynchronousSpec | None = setting(
         None, "Settings of an asynchronous run. Without them, each round waits for its own tasks.", group="Asynchronous"
@@ -490,10 +492,17 @@ class RunConfig(Frozen):
         metavar="MEASURE[:CLASS]",
     )
     stop_after: int | None = setting(
-        None, "Complete the run after this many rounds without a better value of the criterion.", ge=1, le=10_000
+        None,
+        "Complete the run after this many rounds without a better value of the criterion. 0: never.",
+        ge=1,
+        le=10_000,
+        spellings=_NEVER,
     )
     stop_at: float | None = setting(
-        None, "Complete the run when the criterion reaches this value, such as 0.8 for an accuracy of 80 %.", ge=0
+        None,
+        "Complete the run when the criterion reaches this value, such as 0.8 for an accuracy of 80 %. 0: never.",
+        gt=0,
+        spellings=_NEVER,
     )
 
     _switch_protection = field_validator("protection", mode="before")(switched)

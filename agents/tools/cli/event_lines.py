@@ -266,7 +266,9 @@ def waits_for(view: RunView) -> str:
             return f"waiting for the model of round {round_.number}"
         case "failed":
             return f"round {round_.number} failed; waiting for the run to end"
-        case _ if round_.number < view.rounds_planned:
+        case _ if round_.number < view.rounds_planned and not (
+            round_.phase == "published" and view.started.config.has_stop_rule
+        ):
             return f"waiting for round {round_.number + 1}"
         case "published":
             return f"waiting for the evaluation of round {round_.number}"
