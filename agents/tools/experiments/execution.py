@@ -262,7 +262,9 @@ def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers
         if isinstance(data := stored.event.data, ModelEvaluated):
             connection.send((data.round, data.updated.value, _memory(workers)))
 
-    options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch, **run.speed.given())
+    # The page of a run computes the accuracy on held-back examples from the users' predictions.
+    choices = {"predictions": run.config.held_back > 0 and not run.is_central, **run.speed.given()}
+    options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch, **choices)
     try:
         events: Iterable[Stored]
         if run.is_central:

@@ -332,7 +332,7 @@ def _layout(
     if styles:
         handles = [Line2D([], [], **style) for style in styles.values()]
         figure.legend(handles, names, loc="outside upper center", ncols=legend_columns, handlelength=3, columnspacing=1)
-    # Of all texts of a figure, the layout leaves room only for this kind.
+    # The layout leaves room for supxlabel, but not for a free text.
     figure.supxlabel(note, x=0.01, ha="left", color="0.25")
     return figure, grid[:count]
 

@@ -56,7 +56,7 @@ class Measure(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Measure:
-        """Read a measure. Raise RunFileError if the text is none."""
+        """Read a measure. Raise RunFileError if the text names no measure."""
         kind, dash, rest = text.partition("-")
         try:
             if not dash and kind in (*MOMENTS, *COSTS, "users"):

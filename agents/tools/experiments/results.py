@@ -101,7 +101,11 @@ class SweepResults:
         return f"best so far: {entry.name or 'this run'}, {measure.name(self.metric)} {measure.text(mean, self.metric)}"
 
     def _setting_columns(self, *, typed: bool) -> dict[str, type]:
-        return {each.name: each.kind if typed else str for each in self.sweep.dimensions}
+        """Return the columns of the dimensions. One with the name of another column, such as loss, gets a prefix."""
+        taken = {*MEASURES, CENTRAL, "round", "megabytes", "seconds"}
+        return {
+            "grid." * (each.name in taken) + each.name: each.kind if typed else str for each in self.sweep.dimensions
+        }
 
     def _settings(self, entry: SweepEntry, *, typed: bool) -> Sequence[Any]:
         if not typed:

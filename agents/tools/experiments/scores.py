@@ -173,9 +173,11 @@ def read_scores(path: Path) -> RunScores:
                 header = parse_header(from_json(line))
             elif found := _OBJECT.match(line, 0, HEAD):
                 if (digest := found[1].decode()) in wanted:
-                    details[digest] = EvaluationDetails.model_validate_json(base64.b64decode(from_json(line)["base64"]))
-                    if len(details[digest].classes) > MAX_CLASSES:
-                        details, wanted = {}, set()
+                    content = from_json(base64.b64decode(from_json(line)["base64"]))
+                    if len(content["classes"]) > MAX_CLASSES:
+                        wanted.clear()
+                    else:
+                        details[digest] = EvaluationDetails.model_validate(content)
             elif (found := _TYPE.search(line, 0, HEAD)) and found[1] in types:
                 fields = from_json(line)
                 event = event_of(upgrade_event(fields["event"], header.version))

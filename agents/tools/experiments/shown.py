@@ -55,7 +55,8 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
     if isinstance(run, RunScores):
         if criterion in run.curves:
             return ""
-        problem = criterion.problem_with([*run.classes], is_quantity=run.task_type == REGRESSION) if run.classes else ""
+        is_quantity = run.task_type == REGRESSION
+        problem = criterion.problem_with([*run.classes], is_quantity=is_quantity) if run.classes or is_quantity else ""
         return problem or "their recordings lack it: simulate them again, or choose another metric"
     classes = load_manifest(run.sources.artifacts, verify=False).model.classes
     if criterion.class_name and len(classes) > MAX_CLASSES and criterion != run.config.criterion:

@@ -106,3 +106,8 @@ def test_metrics_that_the_runs_lack_are_refused_before_the_start():
     with pytest.raises(RunFileError, match="no auc") as caught:
         choose_measure([Measure.parse("auc")], [[scores(0.5)]], print)
     assert "simulate them again" in caught.value.hint
+
+
+def test_a_dimension_can_have_the_name_of_a_score():
+    frame = as_frame(results([0.25], grid={"loss": [{"name": "focal"}]}).curve_table())
+    assert frame[["grid.loss", "round", "megabytes", "loss"]].iloc[-1].tolist() == ["focal", 3, 7.5, 0.75]
