@@ -110,7 +110,7 @@ def race(workload: Workload, names: Sequence[str], repeat: int) -> list[str]:
 
 def _report(workload: Workload, runs: Mapping[str, Sequence[tuple[Usage, Rounds]]]) -> list[str]:
     results = {name: result_of(own_runs) for name, own_runs in runs.items()}
-    Console().print(table_of(workload.name, results))
+    Console(width=120).print(table_of(workload.name, results))
     content = {
         "about": workload.about,
         "settings": workload.settings,

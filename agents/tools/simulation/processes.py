@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import pickle
+import resource
 import signal
 import subprocess
 import sys
@@ -61,6 +62,14 @@ def _nameless_file() -> int:
         return os.memfd_create("fedbus-mailbox")
     with tempfile.TemporaryFile(prefix="fedbus-mailbox-") as file:
         return os.dup(file.fileno())
+
+
+def allow_more_files(count: int) -> None:
+    """Let this process open so many further files, if the system allows. The usual 1,024 suffice for 200 workers."""
+    soft, _ = limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with contextlib.suppress(OSError, ValueError):
+        if 0 <= soft < (needed := len(os.listdir("/dev/fd")) + count):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (needed, limits[1]))
 
 
 class FreshProcess:

@@ -21,7 +21,7 @@ class Stopwatch:
         self.seconds = 0.0
 
     def timed(self, function: Callable[P, T]) -> Callable[P, T]:
-        """Return a function that does the same, and whose time counts."""
+        """Wrap a function, so that the stopwatch runs during its calls."""
 
         def call(*arguments: P.args, **options: P.kwargs) -> T:
             started = time.process_time()
@@ -33,7 +33,7 @@ class Stopwatch:
         return call
 
     def timed_engine(self, engine: T) -> T:
-        """Return an engine that does the same, and whose time counts in all methods."""
+        """Wrap an engine, so that the stopwatch runs during the calls of its methods."""
         return cast(T, _TimedMethods(engine, self))
 
 

@@ -36,7 +36,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainingFunctionError
 from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, TrainedUpdate, Vector
-from fedbus.agents.tools.simulation.processes import ONE_THREAD, FreshProcess, Mailbox, copy_of
+from fedbus.agents.tools.simulation.processes import ONE_THREAD, FreshProcess, Mailbox, allow_more_files, copy_of
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch, TimeShares
 from fedbus.bus.errors import FedbusError
 
@@ -45,6 +45,8 @@ log = logging.getLogger(__name__)
 ALONE_S = 0.05
 """Seconds of work in a round after which workers take over the rest. To start them and to hand them the tasks of a
 short round would take longer than to train alone."""
+FORK_S = 0.02
+"""Seconds of all evaluations, for each worker, after which forked workers take over the evaluations."""
 FRESH_AFTER_S = 2.0
 """Seconds of work in all rounds before workers take over a training function. They import its packages first."""
 START_METHOD = "fork" if sys.platform == "linux" else "spawn"
@@ -159,7 +161,7 @@ class Elastic:
 
     def evaluate(self, model: Vector) -> None:
         """Begin to evaluate a model. A worker can do that beside a round that is too short to be split."""
-        if self._most > 1 and self._forks and START_METHOD == "fork" and self._scoring.seconds > ALONE_S:
+        if self._forks and START_METHOD == "fork" and self._most > 1 and self._scoring.seconds > FORK_S * self._most:
             self._employ()
         if self._workers:
             self._workers.evaluate(model)
@@ -252,6 +254,8 @@ class _Workers:
         self._results: dict[int, Any] = {}
         self._next_job = 0
         self._evaluations = deque[int]()
+        # A worker needs its mailboxes, a connection and the two pipes of ``multiprocessing``, and more while it starts.
+        allow_more_files((JOBS_AHEAD + 3) * (count + 4))
         try:
             if forks and START_METHOD == "fork":
                 self._fork(count)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -62,6 +63,16 @@ def test_each_job_has_the_model_of_its_round_and_its_users_states_and_no_file_st
             assert [update[1:] for update in updates] == [(number, states.get(user)) for user in users]
     del crew
     assert len(os.listdir("/dev/fd")) <= len(files)
+
+
+def test_workers_start_although_few_files_may_be_open():
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (len(os.listdir("/dev/fd")) + 5, limits[1]))
+    try:
+        with Elastic(PairLearner(), 4) as crew:
+            assert len(list(crew.train(list(map(Task, "abcdefgh")), inputs(0)))) == 8
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
 
 @pytest.mark.parametrize(

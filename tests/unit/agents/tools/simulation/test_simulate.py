@@ -79,7 +79,7 @@ def test_a_worker_evaluates_beside_rounds_that_stay_in_this_process(monkeypatch:
     alone = simulated(config)
     scores = EngineLearner.scores
     monkeypatch.setattr(EngineLearner, "scores", lambda learner, model: here.append(model) or scores(learner, model))
-    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.FORK_S", 0.0)
     beside = simulated(config, workers=2)
     assert events_of(beside, ModelEvaluated) == events_of(alone, ModelEvaluated)
     assert len(here) == (2 if sys.platform == "linux" else 5)
