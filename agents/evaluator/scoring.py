@@ -28,7 +28,8 @@ class HeldOutScorer:
         labels: the true classes, int64 [n].
         classes: the names of all classes.
 
-    With ``backdoor``, the scores also tell how often images with the patch are taken for this class.
+    With ``backdoor``, the scores also tell how often images with the patch are taken for this class. A batch has at
+    most ``values`` values.
     """
 
     def __init__(
@@ -40,8 +41,10 @@ class HeldOutScorer:
         *,
         classes: tuple[str, ...],
         backdoor: int | None = None,
+        values: int = BATCH_VALUES,
     ) -> None:
         self.classes = classes
+        self._batch_values = values
         self._engine = engine
         self._task_type = task_type
         self._examples = examples
@@ -56,6 +59,7 @@ class HeldOutScorer:
                 with_patch(examples[others]),
                 np.full(others.sum(), backdoor, np.int64),
                 classes=classes,
+                values=values,
             )
             if backdoor is not None and others.any()
             else None
@@ -86,7 +90,7 @@ class HeldOutScorer:
     @cached_property
     def _batch(self) -> int:
         values: int = self._examples[0].size
-        return max(1, min(BATCH_VALUES // values, self._task_type.at_once))
+        return max(1, min(self._batch_values // values, self._task_type.at_once))
 
     def _predict(self, start: int) -> NDArray[np.float32]:
         features = self._features.get(start)

@@ -10,25 +10,24 @@ saw only its mistakes for a whole round would forget everything else.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
 import numpy as np
 
+from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.results import Simulated
-from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, LabellingSpec, RunConfig, Steps
+from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, RunConfig, Steps
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.runtime.run_control.run_file import RunFileError, objects_of
-from fedbus.agents.runtime.run_control.run_setup import read_sources
+from fedbus.agents.runtime.run_control.run_file import objects_of
 from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, with_digest
 from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, _prepare, complete, simulate
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete, simulate, start_and_label
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.bus import MemoryBus
@@ -36,7 +35,7 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
-from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
+from fedbus.data.user_dataset import MEDIA_TYPE
 
 _FEDERATED: dict[str, Any] = {
     **dict.fromkeys(("fraction", "quorum", "asynchronous", "strategy", "strategy_settings", "equal_weights"), True),
@@ -56,47 +55,36 @@ def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
 
 
 def central_runs(runs: Sequence[PlannedRun], label: str = CENTRAL) -> tuple[PlannedRun, ...]:
-    """Return the baselines of runs that differ only in their seeds. Raise RunFileError if they would be too large."""
-    first = central_run(runs[0], label)
-    config, trained = first.config, 1 - first.config.held_back
-    if config.users * config.images_per_user * trained > MAX_IMAGES_PER_USER:
-        # With the partition by-user, this product is only an upper limit.
-        _check_size(round(sum(map(len, read_sources(config, first.sources).owned)) * trained))
-    return first, *(central_run(run, label) for run in runs[1:])
-
-
-def _check_size(examples: int) -> None:
-    if examples > MAX_IMAGES_PER_USER:
-        raise RunFileError(
-            f"the central baseline trains on at most {MAX_IMAGES_PER_USER:,} examples, and the users have {examples:,}",
-            hint="use fewer users or fewer examples per user, or leave the baseline out",
-        )
+    """Return the baselines of runs that differ only in their seeds."""
+    return tuple(central_run(run, label) for run in runs)
 
 
 def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> tuple[SimulatedBus, Sequence[Stored]]:
-    """Simulate a baseline. Also return events with its models and the original users, to measure each of these.
-
-    Raises:
-        FedbusError: the users have too many examples, or see ``simulate``.
-    """
+    """Simulate a baseline. Also return events with its models and the original users, to measure each of these."""
     objects = MemoryObjects()
     bus = MemoryBus(EventLog(InOrder().clock), objects)
-    started = complete(_prepare(bus, name, run.config, run.sources, Simulated()))
+    started = complete(start_and_label(bus, name, run.config, run.sources, Simulated()))
     events = list(bus.log)
-    dataset, size = _pooled(run, started, events, objects)
+    pooled = _pooled(run, started, events, objects)
+    only = {
+        "users": (UserShard(user=CENTRAL, shard=objects.add(b"", MEDIA_TYPE)),),
+        "truth": None,
+        "partition": CENTRAL,
+    }
+    dataset = RunDataset.model_validate_json(objects.read(started.dataset)).model_copy(update=only)
     stored = objects.add(dataset.model_dump_json().encode(), JSON_TYPE)
-    alone = {"users": 1, "images_per_user": size, "held_back": 0.0, "labelling": LabellingSpec(error_rate=0)}
+    # With equal weights, the aggregator needs no bound for the number of examples.
+    alone = {"users": 1, "held_back": 0.0, "equal_weights": True}
+    config = run.config.model_copy(update=alone | {"images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER)})
     sources = objects_of(started.model_copy(update={"dataset": stored}))
     copies = CopiedSources(objects, run.sources.artifacts)
-    simulated = simulate(name, run.config.model_copy(update=alone), sources, options, copies)
+    simulated = simulate(name, config, sources, replace(options, pooled=pooled, predictions=False), copies)
     models = [each for each in simulated.bus.log if isinstance(each.event.data, RoundPlanned | ModelPublished)]
     return simulated, [*events, *models]
 
 
-def _pooled(
-    run: PlannedRun, started: RunStarted, events: Sequence[Stored], objects: MemoryObjects
-) -> tuple[RunDataset, int]:
-    """Store the training examples of all users as those of one user. Return the dataset and their number."""
+def _pooled(run: PlannedRun, started: RunStarted, events: Sequence[Stored], objects: MemoryObjects) -> DecodedDataset:
+    """Return the examples that the users train on, with their labels."""
     task_type = open_task_type(run.config.kind, load_manifest(run.sources.artifacts, verify=False).model)
     parts, labels = [], list[int]()
     for stored in events:
@@ -106,8 +94,4 @@ def _pooled(
             }
             parts.append(task_type.decode(objects.read(data.shard)).examples[list(trained)])
             labels += trained.values()
-    _check_size(len(labels))
-    user = UserShard(user=CENTRAL, shard=objects.add(encode_examples(np.concatenate(parts)), MEDIA_TYPE))
-    truth = objects.add(json.dumps({CENTRAL: labels}).encode(), JSON_TYPE)
-    dataset = RunDataset.model_validate_json(objects.read(started.dataset))
-    return dataset.model_copy(update={"users": (user,), "truth": truth, "partition": CENTRAL}), len(labels)
+    return DecodedDataset(np.concatenate(parts), np.array(labels, np.int64))

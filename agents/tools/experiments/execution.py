@@ -263,7 +263,7 @@ def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers
             connection.send((data.round, data.updated.value, _memory(workers)))
 
     # The page of a run computes the accuracy on held-back examples from the users' predictions.
-    choices = {"predictions": run.config.held_back > 0 and not run.is_central, **run.speed.given()}
+    choices = {"predictions": run.config.held_back > 0, **run.speed.given()}
     options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch, **choices)
     try:
         events: Iterable[Stored]

@@ -20,13 +20,14 @@ from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, run_tasks
+from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.privacy.client_rules import masked_bytes
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.evaluator.scoring import HeldOutScorer
+from fedbus.agents.evaluator.scoring import BATCH_VALUES, HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.tools.simulation.helpers import mask_seed
 from fedbus.agents.tools.simulation.time_shares import Stopwatch
@@ -108,6 +109,7 @@ class RunData:
         manifest: describes the run's model.
         contents: the examples of the users and the held-out ones, by SHA-256.
         folder: the folder with the model's files.
+        pooled: the examples and labels of the only user, if its tasks have none.
     """
 
     task_type: str
@@ -115,6 +117,7 @@ class RunData:
     manifest: ArtifactManifest
     contents: Mapping[str, bytes]
     folder: Path
+    pooled: DecodedDataset | None = None
 
     def paths_of(self, engine: str) -> dict[str, Path]:
         """Return the paths of the files that an engine opens, by role."""
@@ -129,6 +132,9 @@ class EngineLearner:
     Attributes:
         arithmetic: measures the time inside the engine.
     """
+
+    scored_values = BATCH_VALUES
+    """Most values in a batch of held-out examples."""
 
     def __init__(self, data: RunData) -> None:
         self._data, self._manifest = data, data.manifest
@@ -161,7 +167,9 @@ class EngineLearner:
         examples, labels = self._task_type.decode(find(self._data.contents, self._data.dataset.held_out))
         assert labels is not None, "the run's start has checked the labels"
         classes, target = self._manifest.model.classes, self._data.dataset.backdoor
-        return HeldOutScorer(self._model, self._task_type, examples, labels, classes=classes, backdoor=target)
+        return HeldOutScorer(
+            self._model, self._task_type, examples, labels, classes=classes, backdoor=target, values=self.scored_values
+        )
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""
@@ -184,8 +192,11 @@ class EngineLearner:
         if shared.spec.keeps_user_state:
             personal = personal_parameters(self._manifest.trainable, shared.spec.personal)
             vectors = UserVectors(shared.state_of(task.user), shared.control, personal)
-        examples, is_over = self._examples(task), shared.end_of(task.user)
-        return TaskInputs(task, shared.spec, examples, shared.base, is_over, vectors, shared.predicts)
+        if (pooled := self._data.pooled) is None or pooled.labels is None:
+            examples = self._examples(task)
+        else:
+            examples, task = pooled.examples, task.model_copy(update={"labels": tuple(pooled.labels.tolist())})
+        return TaskInputs(task, shared.spec, examples, shared.base, shared.end_of(task.user), vectors, shared.predicts)
 
     def scores(self, model: Vector) -> ModelScores:
         """Return the scores of the model with these trainable parameters."""

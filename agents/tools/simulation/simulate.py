@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, TypeVar
 
+from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted, UserPayload
 from fedbus.agents.core.schemas.results import Simulated
@@ -81,6 +82,8 @@ class SimulationOptions:
         train: a function that trains the users instead of the model's engine.
         own_data: whether ``train`` has its own data. Users then have no examples, and the log has no
             events about single users.
+        pooled: the examples and labels of the run's only user, whose dataset has none. They can be more than fit into
+            an event, so the log has no events about this user.
         restarts: agents that crash and start again during the run, for tests. They need the updates.
         watch: called with each event.
     """
@@ -95,6 +98,7 @@ class SimulationOptions:
     predictions: bool = True
     train: TrainUser | None = None
     own_data: bool = False
+    pooled: DecodedDataset | None = None
     restarts: Sequence[Restart] = ()
     watch: Callable[[Stored], object] | None = None
 
@@ -149,19 +153,22 @@ def simulate(
         has_predictions=options.predictions or bool(needs_predictions(config)),
     )
     log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
-    if options.own_data:
+    has_data = not options.own_data and options.pooled is None
+    if not has_data:
         log.keeps = lambda data: not isinstance(data, UserPayload)
     bus = MemoryBus(log, objects)
     if options.own_data:
         started = complete(_start_population(bus, run, config, _files(sources), simulated))
+    elif options.pooled is not None:
+        started = complete(begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated))
     else:
-        started = complete(_prepare(bus, run, config, sources, simulated))
+        started = complete(start_and_label(bus, run, config, sources, simulated))
     if options.watch:
         for stored in log:
             options.watch(stored)
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     manifest = ArtifactManifest.model_validate_json(objects.read(started.artifacts))
-    data = RunData(config.kind, dataset, manifest, objects.contents, folder)
+    data = RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled)
     if options.train is not None:
         learner: EngineLearner = CustomLearner(data, options.train, keeps_states=config.asynchronous is None)
     elif device:
@@ -181,7 +188,7 @@ def simulate(
             crew,
             keeps_updates=options.keeps_updates,
             watch=options.watch,
-            has_data=not options.own_data,
+            has_data=has_data,
             restarts=options.restarts,
         )
         return SimulatedBus(started, simulation.finish(), bus, crew.time_shares())
@@ -235,7 +242,7 @@ def _files(sources: AnySources) -> RunSources:
     return sources
 
 
-async def _prepare(
+async def start_and_label(
     bus: MemoryBus, run: str, config: RunConfig, sources: AnySources, simulated: Simulated
 ) -> RunStarted:
     """Start the run and label its examples."""

@@ -28,6 +28,9 @@ class TorchLearner(ManyUsersLearner):
         DeviceError: the model does not fit into the device's memory.
     """
 
+    scored_values = 1 << 24
+    """A GPU needs large batches: these are a hundred images of 224 x 224 pixels."""
+
     def __init__(self, data: RunData, device: str) -> None:
         if STEP not in data.manifest.offered:
             raise EngineUnavailableError(

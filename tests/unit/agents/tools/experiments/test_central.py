@@ -6,16 +6,17 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments import central
 from fedbus.agents.tools.experiments.planned_run import plan_run
 from fedbus.agents.tools.experiments.plotted import read_plotted, write_methods
 from fedbus.agents.tools.experiments.results import SweepResults, text_table
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
+from fedbus.agents.tools.simulation import learner
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.data.user_dataset import decode_examples
 from tests.small_data import few_held_out
@@ -36,11 +37,19 @@ def trained_on(simulated: SimulatedBus) -> Counter[tuple[bytes, int]]:
     )
 
 
-def test_the_baseline_trains_on_exactly_the_examples_and_labels_of_all_users():
+def test_the_baseline_trains_on_exactly_the_examples_and_labels_of_all_users(monkeypatch: pytest.MonkeyPatch):
     run, options = plan_run(small(held_back=0.25, labelling={"error_rate": 0.5}), Path()), SimulationOptions(1)
     federated = trained_on(simulate("run", run.config, run.sources, options))
     assert 12 < federated.total() < 24
-    assert trained_on(central.simulate_central("run", central.central_run(run), options)[0]) == federated
+    seen, run_task = Counter(), learner.run_task
+
+    def counting(inputs, *others):
+        seen.update(zip((image.tobytes() for image in inputs.examples), inputs.task.labels, strict=True))
+        return run_task(inputs, *others)
+
+    monkeypatch.setattr(learner, "run_task", counting)
+    central.simulate_central("run", central.central_run(run), options)
+    assert seen == federated
 
 
 def test_runs_that_differ_only_in_federated_settings_share_a_baseline():
@@ -64,11 +73,14 @@ def test_each_distinct_baseline_has_one_row():
     assert labels() == [["federated"], ["central"]]
 
 
-def test_too_many_examples_are_refused_before_the_start(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(central, "MAX_IMAGES_PER_USER", 24)
-    assert sweep_of(small(central=True), Path()).entries[-1].is_central
-    with pytest.raises(RunFileError, match="at most 24 examples, and the users have 27"):
-        sweep_of(small(central=True, examples_per_user=9), Path())
+@pytest.mark.large
+def test_the_baseline_takes_more_examples_than_a_user_may_have(tmp_path: Path):
+    values = np.random.default_rng(0).normal(size=(70_000, 3))
+    np.savez(tmp_path / "rows.npz", x=values.astype(np.float32), y=(values[:, 0] > 0).astype(np.int64))
+    data = fedbus.prepare(tmp_path / "rows.npz", tmp_path / "data", held_out=0.1)
+    settings = {"users": 63, "examples_per_user": 1000, "rounds": 1, "training": {"batch_size": 100}}
+    swept = fedbus.sweep(central=True, data=data, model=data.suggest_model(), out=tmp_path / "out", **settings)
+    assert swept.runs()["final_accuracy"].tolist()[1] > 0.95
 
 
 def test_the_baseline_sends_nothing_and_other_metrics_need_no_simulation(tmp_path: Path):
