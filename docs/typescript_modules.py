@@ -27,12 +27,15 @@ from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
 from fedbus.agents.core.schemas import protection
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.classes import FEW, RARE, SHOWN_RARE
+from fedbus.agents.core.views.metric import HIDDEN_GAP
 from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
@@ -46,7 +49,7 @@ from fedbus.agents.tools.analysis.report.text import UNEVEN
 from fedbus.agents.tools.experiments.state_file import SweepState
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, TOKENIZER, ArtifactManifest
-from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_KIND, NEXT_TOKEN, REGRESSION
 from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.tokens import Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
@@ -153,6 +156,13 @@ MODULES = {
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
             "UNEVEN": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN),
             "MOST_LISTED": ("Most users that a summary lists.", MOST_LISTED),
+            "DEFAULT_CRITERION": ("The criterion of a run whose settings do not name one.", DEFAULT_CRITERION),
+            "CLASS_MEASURES": ("The measures that each class has, and their names in texts.", CLASS_MEASURES),
+            "RARE": ("A rare class has at most this fraction of the examples of the average class.", RARE),
+            "SHOWN_RARE": ("Most rare classes in a summary.", SHOWN_RARE),
+            "FEW": ("Fewer examples say little about a class.", FEW),
+            "HIDDEN_GAP": ("An accuracy this much above the mean recall hides classes that fail.", HIDDEN_GAP),
+            "NEXT_TOKEN": ("The task type of models that continue a text.", NEXT_TOKEN),
         },
         reads=[EvaluationDetails, UserSummary, SweepState],
     ),
@@ -208,11 +218,12 @@ ONLY = {
     "ProtectionSpec": "helpers min_users",
     "Ref": "size sha256",
     "Resizing": "shortest_edge whole",
-    "RunConfig": "rounds labelling training kind asynchronous held_back attack protection",
+    "RunConfig": "rounds labelling training kind asynchronous held_back attack protection strategy "
+    "best_by stop_after stop_at",
     "RunDataset": "scaling table",
     "TextClassifierSpec": "tokens vocabulary padding classes",
     "TextSpec": "tokens classes",
-    "TrainingSpec": "personal ditto",
+    "TrainingSpec": "personal ditto encoding",
     "UploadEntry": "id name size options",
     "VectorSpec": "values classes quantity",
 }
@@ -222,16 +233,15 @@ UNUSED = {
     "AugmentationSpec": "per_image",
     "ErrorMessage": "lease upload",
     "EvaluationFailed": "model",
-    "FormField": "option",
     "ImagesLabelled": "shard dropped provider model prompt_version prompt_tokens completion_tokens",
     "Manifest": "mode build",
     "MasksSummed": "sum inputs",
-    "ModelEvaluated": "model images",
-    "ModelPublished": "parent inputs_digest strategy updates examples server_state clip_norm",
+    "ModelEvaluated": "model images best_by",
+    "ModelPublished": "parent inputs_digest strategy examples server_state clip_norm",
     "ReportedMetrics": "fetch_s platform",
     "RoundClosed": "accepted rejected",
     "RoundExtended": "deadline progress",
-    "RoundPlanned": "deadline deadline_s server_state largest_value",
+    "RoundPlanned": "deadline deadline_s largest_value",
     "RoundStarted": "base_model",
     "RunFinished": "rounds final_model",
     "RunLine": "best_accuracy best_is_independent",

@@ -15,7 +15,7 @@ import ipaddress
 import re
 import socket
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any
 from urllib.parse import urlsplit
@@ -26,7 +26,9 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
 from fedbus.agents.core.rounds.protection_notices import NoiseTooStrongError
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
+from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError
 from fedbus.agents.gateway.request_body import Body, OrderError, read_body
@@ -132,8 +134,13 @@ class RunControl:
         like, data = (request.query_params.get(name, "") for name in ("like", "data"))
         if data:
             shown = await asyncio.to_thread(lambda: fields(self._data.sources(data)))
+        elif like:
+            started = await find_run(self._driver.bus, like)
+            criterion = started.config.criterion
+            name = metric_of(started.config.kind).name if criterion == Criterion() else criterion.name
+            shown = (replace(BEGINS_WITH, help=f"{BEGINS_WITH.help} The best is chosen by {name}."), *fields(started))
         else:
-            shown = (BEGINS_WITH, *fields(await find_run(self._driver.bus, like))) if like else fields()
+            shown = fields()
         return JSONResponse({"fields": [asdict(field) for field in shown]})
 
     async def check(self, request: Request) -> Response:

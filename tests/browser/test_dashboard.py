@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Page, expect
 
+import fedbus
 from fedbus.agents.tools.analysis.report.write import render_html
 from tests.browser.conftest import CLIENT
 from tests.browser.runs_to_view import REFUSED, SLOW, SLOWEST, a_run, recording_of
@@ -240,6 +242,53 @@ async def test_a_large_confusion_matrix_and_a_comparison_on_a_phone_fit_the_scre
     await go(page, "compare/a/b")
     await expect(page.locator("#by-class tbody tr")).to_have_count(count)
     assert await page.locator(".by-run").evaluate_all(f"all => all.every({whole})")
+    await page.close()
+
+
+async def test_a_rare_class_leads_the_headline_and_has_measures_for_each_model(chromium: Browser, viewer: Path) -> None:
+    stream, details = a_run(users=1, rounds=2)
+    base = {"per_class": [1.0, 0.0], "confusion": [[190, 0], [10, 0]]}
+    updated = {"per_class": [0.99, 0.6], "confusion": [[188, 2], [4, 6]]}
+    rare = {"classes": ["fine", "fraud"], "base": base, "updated": updated}
+    page = await chromium.new_page()
+    await page.goto(viewer.as_uri())
+    await page.evaluate(DROP, list(recording_of(stream, {digest: each | rare for digest, each in details.items()})))
+    await expect(page.locator(".figure").first).to_have_text("60.0% +60.0recall of fraud on 10 held-out images")
+    # These details have no AUC, like those of earlier versions.
+    fraud = page.locator("#classes tr", has_text="fraud rare").locator("td")
+    await expect(fraud).to_have_text(["75.0%", "60.0%", "66.7%", "10"])
+    await page.locator("#classes").get_by_label("Round").select_option("0")
+    await expect(fraud).to_have_text(["0.0%", "0.0%", "0.0%", "10"])
+    await page.close()
+
+
+async def test_a_simulation_that_stopped_early_has_the_figures_of_its_report(
+    chromium: Browser, viewer: Path, tmp_path: Path
+) -> None:
+    settings: dict[str, Any] = {"users": 2, "rounds": 30, "best_by": "f1:shirt", "stop_after": 1}
+    result = await asyncio.to_thread(
+        lambda: fedbus.simulate(**settings, training={"select": "all"}, predictions=False, workers=1)
+    )
+    report = result.report()
+    result.record(tmp_path / "run.jsonl.gz")
+    assert report.best is not None
+    page = await chromium.new_page()
+    await page.goto(viewer.as_uri())
+    await page.locator("input[type=file]").set_input_files(tmp_path / "run.jsonl.gz")
+    await expect(page.locator("#ended")).to_contain_text("No gain in 1 round")
+    await expect(page.locator(".figure").first).to_contain_text(f"{report.final.of_class:.1%}")
+    await expect(page.locator(".figure").first).to_contain_text("F1 of shirt on the report half")
+    await expect(page.locator(".figure", has_text="best model")).to_contain_text(f"{report.best.of_class:.1%}")
+    await expect(page.locator(".figure", has_text="rounds completed").locator("dd")).to_have_text(
+        str(len(report.rounds))
+    )
+    await expect(page.locator("#rounds tbody tr")).to_have_count(len(report.rounds))
+    await expect(page.locator("#cost")).to_contain_text(f"{report.cost.megabytes_up:.3g} MB up")
+    await expect(page.locator("#curves figcaption").first).to_have_text("F1 of shirt on held-out images by round")
+    await page.get_by_label("Metric").select_option("auc")
+    await expect(page.locator("#curves table").first).to_contain_text(f"{report.rounds[-1].auc:.3f}")
+    await page.get_by_label("Metric").select_option("accuracy")
+    await expect(page.locator("main")).not_to_contain_text("own images", ignore_case=True)
     await page.close()
 
 

@@ -67,6 +67,10 @@ async def test_a_run_is_started_configured_and_cancelled_in_the_dashboard(
         await expect(page.locator("#about-rounds")).to_contain_text("greater than or equal to 1")
         await expect(page.get_by_role("button", name="Start the run")).to_be_disabled()
         await page.get_by_label("Rounds", exact=True).fill("3")
+        await page.get_by_text("Advanced settings").click()
+        await page.get_by_label("Stop at").fill("80")
+        await expect(page.locator("#about-stop_at")).to_contain_text("for 80 %, write 0.8")
+        await page.get_by_label("Stop at").fill("")
         await page.get_by_label("Users", exact=True).fill("2")
         await page.reload()
         await expect(page.locator("#command")).to_have_text(

@@ -5,8 +5,11 @@ from __future__ import annotations
 from itertools import product
 from typing import Any
 
+from fedbus.agents.core.learning.scores import ClassScores
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.metric import error_text, metric_of
+from fedbus.agents.core.views.classes import rare_classes
+from fedbus.agents.core.views.metric import error_text, metric_by, metric_of
 from fedbus.agents.core.views.pace import about
 from fedbus.agents.tools.experiments.scores import spread_of
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
@@ -19,6 +22,14 @@ def page_rule_cases() -> dict[str, list[Any]]:
     """Return the cases of each rule."""
     return {
         "about": [[seconds, about(seconds)] for seconds in (0, 34, 80, 81, 530, 3_540, 3_590, 4_300)],
+        "classes": [
+            _classes([[70, 0], [10, 0]], [0.75, 0.75]),
+            _classes([[68, 2], [4, 7]], []),
+            _classes([[90, 3, 1, 2], [2, 3, 0, 0], [0, 0, 0, 0], [1, 0, 0, 1]], [0.5, 0.875, None, 1.0]),
+        ],
+        "criteria": [
+            [text, metric_by(Criterion.parse(text)).named(0.742)] for text in ("loss", "f1", "auc", "recall:a:b")
+        ],
         "errors": [[error, error_text(error)] for error in (0, 0.012345, 12_345)],
         "metrics": [
             [kind, value, [metric_of(kind).name, metric_of(kind).text(value), noun_for_examples(kind)]]
@@ -27,6 +38,15 @@ def page_rule_cases() -> dict[str, list[Any]]:
         "spreads": [[values, spread_of(values)] for values in ([], [0.5], [0.25, 0.5, 0.75])],
         "steps": [_steps(kind, select) for kind, select in product(KINDS[:2], (None, "mismatched", "all"))],
     }
+
+
+def _classes(confusion: list[list[int]], auc: list[float | None]) -> dict[str, Any]:
+    """Return a model's results by class, with the measures of the classes that occur, their means and the rare ones."""
+    recorded = {"per_class": [None] * len(confusion), "confusion": confusion, "auc": auc}
+    scores = ClassScores.model_validate(recorded)
+    measures, occurring = scores.measures, [at for at, count in enumerate(scores.examples) if count]
+    values = [{name: measures.of(name, at) for name in measures._fields} for at in occurring]
+    return {"scores": recorded, "values": values, "means": measures.means(), "rare": rare_classes(scores.examples)}
 
 
 def _steps(kind: str, select: str | None) -> dict[str, Any]:

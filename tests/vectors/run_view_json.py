@@ -4,7 +4,7 @@ Tests compare the result with the state that the dashboard computes from the sam
 
 Times are UTC in ISO 8601, accuracies 0 to 1, losses mean cross-entropy in nats, and durations seconds. If the task type
 is regression, accuracies are R², and losses squared errors in standard deviations. Unknown values are null, 0 or empty.
-The tasks of a round are in the order of their assignment. There may be 100,000 of them.
+The tasks of a round are in the order of their assignment. There may be 100,000 of them. The last cost is the total.
 """
 
 from __future__ import annotations
@@ -39,7 +39,11 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
         "last_at": _time(view.last_at),
         "finished_at": _time(view.last_at) if finished else None,
         "base": _score(view.base),
+        "best_by": str(view.criterion),
+        "has_stop_rule": started is not None and started.config.has_stop_rule,
         **best_json(view.best),
+        "independent_result": _score(result.reported) if (result := view.independent_result) else None,
+        "cost": [cost._asdict() for cost in (*view.cost.rounds.values(), view.cost.total)],
         "own_accuracy": [{"round": number, "accuracy": value} for number, value in view.own_accuracy.items()],
         "labels": _labels(view.labels),
         "waiting": view.users - len(view.labelled),

@@ -416,6 +416,41 @@ def halves() -> dict[str, Any]:
     return case.json("a run with scores on two halves")
 
 
+def stopped(best_by: str) -> dict[str, Any]:
+    """Stop a simulation without predictions early. Each criterion has another best round."""
+    case = Case(RunView(RUN))
+    settings = config(rounds=30, users=1).model_copy(update={"best_by": best_by, "stop_after": 1})
+    case.add(run_started(settings).model_copy(update={"simulated": Simulated(has_predictions=False)}))
+
+    def halves_in(number: int) -> Halves:
+        values = {key: 0.75 if number == best else 0.5 for best, key in enumerate(("accuracy", "f1", "of_class"))}
+        selection = Score(loss=1 - number / 8, **values)
+        return Halves(selection=selection, report=selection.model_copy(update={"accuracy": number / 8}))
+
+    for number in (1, 2, 3):
+        plan_round(case, number, 1)
+        case.add(closed(case.add(update("u0", round=number)).sequence, round=number, accepted=1))
+        case.add(published(number))
+        changes = {"best_by": best_by, "base_halves": halves_in(0), "updated_halves": halves_in(number)}
+        case.add(evaluated(number, 0.5).model_copy(update=changes))
+    case.add(RoundStarted(run=RUN, round=4))
+    case.add(RunFinished(run=RUN, status="completed", reason="no gain", rounds=3, final_model=OTHER_REF))
+    return case.json(f"a run that stops by {best_by}")
+
+
+def costly(encoding: str, strategy: str = "fedavg", **training: Any) -> dict[str, Any]:
+    """Publish two models of 2,500 parameters. From round 2 on, the server has a state."""
+    case, plain = Case(RunView(RUN)), config(rounds=2)
+    spec = plain.training.model_copy(update={"encoding": encoding, **training})
+    case.add(run_started(plain.model_copy(update={"strategy": strategy, "training": spec})))
+    for number, state in ((1, None), (2, ANY_REF)):
+        changes = {"base_model": BASE_REF.model_copy(update={"size": 10_000}), "server_state": state}
+        case.add(planned(3, 2, round=number).model_copy(update=changes))
+        case.add(closed(case.view.sequence, round=number))
+        case.add(published(number))
+    return case.json(f"the cost of {strategy} in {encoding}")
+
+
 def own_figures() -> dict[str, Any]:
     """Measure models on the users' own examples. One user is hostile, and one trained on examples of their own."""
     case = Case(RunView(RUN))
@@ -554,6 +589,8 @@ def view_cases() -> list[dict[str, Any]]:
     """Return all cases."""
     cases = [whole_run(), twice(), rejections(), between(), ahead(), failed(), out_of_range(), recorded()]
     cases += [worsening(), halves(), own_figures(), quantities(), interrupted().json("an interrupted run")]
+    cases += [stopped(best_by) for best_by in ("loss", "f1", "recall:a:b")]
+    cases += [costly("int8", "scaffold"), costly("float16", ditto=0.1), costly("topk:0.07", personal=("head",))]
     cases += [broken(model_first=False), broken(model_first=True)]
     cases += [asynchronous(0, buffer=2), asynchronous(1, period_s=4, max_staleness=1), asynchronous(2, buffer=1)]
     cases += [case.json(f"a protected run: {name}") for name, case in {"rounds": protected(), **promises()}.items()]

@@ -20,6 +20,7 @@ from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.upload_rules import Expected
 from fedbus.agents.core.rounds.settings import uses_methods
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import (
     HelperJoined,
     ModelEvaluated,
@@ -37,6 +38,7 @@ from fedbus.agents.core.schemas.run_config import SCAFFOLD, QuorumSpec, RunConfi
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.core.views.best import best_json
+from fedbus.agents.core.views.metric import further_criterion
 from fedbus.agents.core.views.status import RunStatus, RunSummary
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload, references
@@ -71,6 +73,11 @@ class RunLine:
     best_round: int | None
     best_accuracy: float | None
     best_is_independent: bool | None
+    best_by: str = DEFAULT_CRITERION
+    """The criterion that has selected ``best_round``."""
+    further: str = ""
+    """A criterion that says more about the newest model than its accuracy, if there is one."""
+    further_value: float | None = None
     is_protected: bool = False
     helpers: dict[str, SignedStatement | None] | None = None
     """Only for an open protected run: the statement of each helper, or null until it has joined."""
@@ -83,6 +90,8 @@ _LINE = TypeAdapter(RunLine)
 
 def _listed(name: str, run: RunSummary, started_at: datetime, opened: _OpenRun | None) -> dict[str, Any]:
     best: dict[str, Any] = best_json(run.best)
+    criterion, score = run.best.criterion if run.best else Criterion(), run.score
+    further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None
     line = RunLine(
         run=name,
         status=run.status,
@@ -93,6 +102,9 @@ def _listed(name: str, run: RunSummary, started_at: datetime, opened: _OpenRun |
         started_at=started_at.astimezone(UTC).isoformat(),
         accuracy=run.score.accuracy if run.score else None,
         base_accuracy=run.base.accuracy if run.base else None,
+        best_by=str(criterion),
+        further=str(further or ""),
+        further_value=further.value(score) if further and score else None,
         is_protected=run.is_protected,
         **best,
         helpers=opened.statements if opened else None,

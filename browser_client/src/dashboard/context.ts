@@ -53,9 +53,9 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T | null>, 
   return keepsPrevious ? { ...loaded, isLoading: true } : LOADING;
 }
 
-/** Load the results by class of the latest evaluation. While they are loading, those of the previous one are returned. */
-export function useDetails(run: OpenRun): Loadable<ClassResults> {
-  const ref = run.playback.latestData('fedbus.model.evaluated')?.details;
+/** Load the results by class of a round, or of the latest evaluation. Until then, the previous ones are returned. */
+export function useDetails(run: OpenRun, round: number | null = null): Loadable<ClassResults> {
+  const ref = run.playback.latestData('fedbus.model.evaluated', round)?.details;
   return useLoaded(
     ref?.sha256 ?? null,
     async () => {

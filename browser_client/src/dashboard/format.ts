@@ -1,7 +1,7 @@
 /** Format numbers, times and sizes for the dashboard, and describe the states of users and runs. */
 import { absentHelpers } from '../runs/privacy';
 import { awaitedHelpers, type RoundView, type TaskView } from '../runs/round_view';
-import type { RunClient, RunView } from '../runs/run_view';
+import { roundsDone, roundsNeeded, type RunClient, type RunView } from '../runs/run_view';
 import { expectedExamples, type RunStart } from '../runs/settings_table';
 
 /** Shown in place of an unknown value. */
@@ -63,6 +63,16 @@ export function byteSize(bytes: number): string {
   if (bytes >= 1e9) return `${Number((bytes / 1e9).toFixed(1))} GB`;
   return bytes < 1e6 ? `${(bytes / 1e3).toFixed(bytes < 1e4 ? 1 : 0)} kB` : `${(bytes / 1e6).toFixed(1)} MB`;
 }
+
+/** Format bytes as a number of megabytes with three significant digits, as reports do: "0.0168", "1,240". */
+export function megabytes(bytes: number): string {
+  if (Number.isNaN(bytes)) return NONE;
+  return bytes < 1e8 ? toSignificant(bytes / 1e6) : counted(Math.round(bytes / 1e6));
+}
+
+/** Format the completed rounds: "3 / 10". A run that needed fewer than planned has only their number. */
+export const roundsText = (view: RunView): string =>
+  `${roundsDone(view)}${roundsNeeded(view) < view.rounds_planned ? '' : ` / ${view.rounds_planned}`}`;
 
 /** Name a round in the middle of a sentence. Round 0 is the base model. */
 export const roundName = (round: number): string => (round === 0 ? 'the base model' : `round ${round}`);
@@ -174,7 +184,8 @@ export function statusText(view: RunView, round: RoundView | null): string {
   }
   if (round === null) return view.status === 'waiting' ? 'round 1 has not been started' : 'planning round 1';
   if (round.planned_at === null) return `planning round ${round.round}`;
-  if (round.ended_at === null) return `training in round ${round.round} of ${view.rounds_planned}`;
+  if (round.ended_at === null)
+    return `training in round ${round.round} of ${view.has_stop_rule ? 'at most ' : ''}${view.rounds_planned}`;
   return round.model === null
     ? `aggregating the updates of round ${round.round}`
     : `evaluating the model of round ${round.round}`;

@@ -2,8 +2,12 @@
  * The metric by which the models of a run are compared: accuracy, or R² if they estimate a quantity. `Score.accuracy`
  * holds its value in both cases. Mirrors agents/core/views/metric.py.
  */
+import { classOf, measureOf, MEASURES, valueIn } from '../runs/criterion';
+import { displayName } from '../runs/details';
+import type { RunView } from '../runs/run_view';
 import { DEFAULT_KIND, REGRESSION } from '../schemas/generated/constants';
 import type { Score } from '../schemas/generated/events';
+import { CLASS_MEASURES, DEFAULT_CRITERION, HIDDEN_GAP, NEXT_TOKEN } from '../schemas/generated/results';
 import { NONE, percent, signedPoints, toSignificant } from './format';
 
 export interface Metric {
@@ -12,6 +16,7 @@ export interface Metric {
   readonly unitOfChange: string;
   /** True if the labels are classes, so that a prediction is right or wrong. */
   readonly hasClasses: boolean;
+  readonly isLessBetter?: boolean;
   text(value: number | null): string;
   /** Format the difference between two values, with its sign. */
   change(difference: number): string;
@@ -38,6 +43,34 @@ const R2: Metric = {
 
 /** Return the metric of a task type. */
 export const metricOf = (kind: string): Metric => (kind === REGRESSION ? R2 : ACCURACY);
+
+/** Return the metric of a criterion, with a name such as "mean F1" or "recall of fraud". */
+export function metricBy(criterion: string, kind: string): Metric {
+  const measure = measureOf(criterion);
+  const decimal = { ...R2, unitOfChange: 'change', text: plain };
+  if (measure === null) return criterion === 'loss' ? { ...decimal, name: 'loss', isLessBetter: true } : metricOf(kind);
+  const [word, name] = [CLASS_MEASURES[measure], classOf(criterion)];
+  return {
+    ...(measure === 'auc' ? decimal : ACCURACY),
+    name: name === '' ? `mean ${word}` : `${word} of ${displayName(name)}`,
+    hasClasses: true,
+  };
+}
+
+/** Return what to show beside accuracy and loss: the run's criterion, or the mean recall if the accuracy hides it. */
+export function furtherCriterion({ best_by, kind }: RunView, score: Score | undefined): string | null {
+  if (measureOf(best_by) !== null) return best_by;
+  if (score === undefined || score.recall === null || kind === NEXT_TOKEN) return null;
+  return score.accuracy - score.recall >= HIDDEN_GAP ? 'recall' : null;
+}
+
+/** Return the criteria for which one of the runs has a curve, except the loss. */
+export function criteriaOf(views: readonly RunView[]): readonly string[] {
+  const all = new Set([...MEASURES, ...views.map(({ best_by }) => best_by).filter(measureOf)]);
+  const isKnown = (criterion: string): boolean =>
+    views.some(({ base, best_by }) => criterion === best_by || valueIn(base, criterion, best_by) !== null);
+  return [DEFAULT_CRITERION, ...[...all].filter(isKnown)];
+}
 
 /** Return the noun for the examples of a task type. */
 export const thingsOf = (kind: string): string => (kind === DEFAULT_KIND ? 'images' : 'examples');

@@ -1,6 +1,7 @@
 /** The points of curves: the quality of a run's models by round or by time, and the training loss of a task. */
 import { MAX_LOSSES } from '../schemas/generated/constants';
-import type { ReportedMetrics, Score } from '../schemas/generated/events';
+import type { ReportedMetrics } from '../schemas/generated/events';
+import { valueIn } from './criterion';
 import { ownAccuracyByRound, type RunView } from './run_view';
 import { secondsBetween } from './timing';
 
@@ -11,13 +12,10 @@ export type XAxis = 'round' | 'time';
  * Return a point for the base model and each evaluated model. The base model is at 0. By time, a model is at the moment
  * of its publication, so that the curve does not depend on the speed of the evaluator.
  */
-export function modelCurve(view: RunView, axis: XAxis, valueOf: (score: Score) => number): [number, number][] {
-  const scores = new Map([...view.rounds.values()].map(({ round, score }) => [round, score]));
-  scores.set(0, view.base);
-  return curveOf(view, axis, (round) => {
-    const score = scores.get(round) ?? null;
-    return score === null ? null : valueOf(score);
-  });
+export function modelCurve(view: RunView, axis: XAxis, criterion: string): [number, number][] {
+  return curveOf(view, axis, (round) =>
+    valueIn(round === 0 ? view.base : view.rounds.get(round)?.score, criterion, view.best_by),
+  );
 }
 
 /** Return such a curve of the accuracy on the users' own examples. */

@@ -94,6 +94,8 @@ export interface RoundView {
   readonly leavesLate: boolean;
   /** The hostile users of the run. */
   readonly hostile: ReadonlySet<string>;
+  /** False in a simulation that does not predict the users' examples. */
+  readonly hasPredictions: boolean;
   /** The examples of each user that `compared_images` counts. */
   readonly compared: Map<string, number>;
   /** The helpers of a protected run, whose updates have no metrics. Empty in a plain run. */
@@ -114,6 +116,7 @@ export function newRoundView(
   leavesLate = false,
   hostile: ReadonlySet<string> = new Set(),
   helpers: readonly string[] = [],
+  hasPredictions = true,
 ): RoundView {
   return {
     round,
@@ -147,6 +150,7 @@ export function newRoundView(
     excluded: new Set(),
     leavesLate,
     hostile,
+    hasPredictions,
     compared: new Map(),
     helpers,
     closed_at: null,
@@ -314,7 +318,8 @@ function applySubmitted(
   const results = { images: metrics.predictions, mismatched_images, trained_images, predict_s, train_s, norm };
   Object.assign(task, { client, submitted_at: time, staleness, ...results });
   view.sequences.set(user, sequence);
-  const isComparable = !isMasked(view) && !metrics.own_examples && staleness === 0 && !view.hostile.has(user);
+  const isComparable =
+    view.hasPredictions && !isMasked(view) && !metrics.own_examples && staleness === 0 && !view.hostile.has(user);
   view.compared.set(user, isComparable ? metrics.examples : 0);
   if (code === null) {
     const idle = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000 - predict_s - train_s;

@@ -6,6 +6,8 @@ import { CheckError, parseJson } from '../schemas/checks';
 import { DEFAULT_KIND, REGRESSION } from '../schemas/generated/constants';
 import { type Halves, Progress, RUN_STATUSES, type Score, type Simulated } from '../schemas/generated/events';
 import { Statement } from '../schemas/generated/protocol';
+import { DEFAULT_CRITERION } from '../schemas/generated/results';
+import { RunCost } from './cost';
 import type { DataOf, KnownEvent, RoundEvent } from './entry';
 import type { Protection } from './privacy';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
@@ -32,6 +34,10 @@ export interface RunView {
   kind: string;
   users: number;
   rounds_planned: number;
+  /** The criterion that selects the best round. */
+  best_by: string;
+  /** Whether that criterion can complete the run before its last round. */
+  has_stop_rule: boolean;
   /** Null if clients trained the run. */
   simulated: Simulated | null;
   /** Name of the attack by hostile users; null: all users are honest. */
@@ -48,6 +54,7 @@ export interface RunView {
   readonly labelled: Set<string>;
   readonly clients: Map<string, RunClient>;
   readonly rounds: Map<number, RoundView>;
+  readonly cost: RunCost;
   /** Only in asynchronous runs: assigns updates to rounds. */
   router: RoundRouter | null;
   /** Null in a plain run. */
@@ -63,6 +70,8 @@ export function newRunView(run: string): RunView {
     kind: DEFAULT_KIND,
     users: 0,
     rounds_planned: 0,
+    best_by: DEFAULT_CRITERION,
+    has_stop_rule: false,
     simulated: null,
     attack: null,
     attackers: new Set(),
@@ -74,6 +83,7 @@ export function newRunView(run: string): RunView {
     labelled: new Set(),
     clients: new Map(),
     rounds: new Map(),
+    cost: new RunCost(),
     router: null,
     protection: null,
   };
@@ -107,22 +117,22 @@ export function ownAccuracyByRound({ kind, rounds }: RunView): Map<number, numbe
   );
 }
 
-/** Return the score of the latest evaluated model. */
-export function latestScore(view: RunView): Score | null {
-  const latest = Math.max(...accuracyByRound(view).keys());
-  return view.rounds.get(latest)?.score ?? view.base;
-}
+/** Return false for a simulation that does not predict the users' examples. */
+export const hasPredictions = ({ simulated }: RunView): boolean => simulated?.has_predictions ?? true;
+
+/** Return true if the run measures the accuracy on the users' own examples. */
+export const measuresOwn = (view: RunView): boolean =>
+  view.kind !== REGRESSION && view.protection === null && hasPredictions(view) && roundsNeeded(view) > 0;
 
 /** Return the number of rounds that have a model. */
 export const roundsDone = ({ rounds }: RunView): number =>
   [...rounds.values()].filter(({ model }) => model !== null).length;
 
-/** Return the number of rounds that the run needs. A protected run completes early when its budget is spent. */
+/** Return the number of rounds that the run needs. A stop rule or a spent privacy budget completes it early. */
 export const roundsNeeded = (view: RunView): number =>
-  view.protection !== null && view.status === 'completed' ? roundsDone(view) : view.rounds_planned;
-
-/** Return the accuracy of the latest evaluated model. */
-export const latestAccuracy = (view: RunView): number | null => latestScore(view)?.accuracy ?? null;
+  (view.has_stop_rule || view.protection !== null) && view.status === 'completed'
+    ? roundsDone(view)
+    : view.rounds_planned;
 
 /**
  * Apply one event and return true if it changed the view. These events are ignored: any before `run.started`, events of
@@ -133,6 +143,7 @@ export function foldEvent(view: RunView, event: KnownEvent, sequence: number, ti
   if (!isExpected(view, event) || sequence <= view.sequence) return false;
   view.sequence = sequence;
   if (view.finished_at === null) view.last_at = time;
+  view.cost.fold(event, time);
   apply(view, event, sequence, time);
   if (view.finished_at === null) view.status = openStatus(view);
   return true;
@@ -151,6 +162,8 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
     case 'fedbus.run.started': {
       const { users, config, simulated, attackers } = event.data;
       Object.assign(view, { users, simulated, rounds_planned: config.rounds, kind: config.kind, started_at: time });
+      view.best_by = config.best_by;
+      view.has_stop_rule = config.stop_after !== null || config.stop_at !== null;
       view.attack = config.attack?.kind ?? null;
       view.attackers = new Set(attackers);
       if (config.asynchronous) view.router = new RoundRouter(config.rounds, config.asynchronous.max_staleness);
@@ -218,7 +231,13 @@ function roundOf(view: RunView, number: number): RoundView {
   const leavesLate = view.router !== null && number < view.rounds_planned;
   const round =
     view.rounds.get(number) ??
-    newRoundView(number, leavesLate, view.attackers, [...(view.protection?.helpers.keys() ?? [])]);
+    newRoundView(
+      number,
+      leavesLate,
+      view.attackers,
+      [...(view.protection?.helpers.keys() ?? [])],
+      hasPredictions(view),
+    );
   view.rounds.set(number, round);
   return round;
 }
@@ -266,35 +285,4 @@ function applyToRound(view: RunView, event: RoundEvent, sequence: number, time: 
       break;
     }
   }
-}
-
-/** The best model of a run. Round 0 is the base model. */
-export interface BestRound {
-  readonly round: number;
-  /** The accuracy on examples that were not used to select the round, or else on all held-out examples. */
-  readonly accuracy: number;
-  /** Whether `accuracy` was measured on examples that were not used to select the round. */
-  readonly isIndependent: boolean;
-}
-
-/**
- * Return the round with the highest accuracy, then the lowest loss and number, or null before the first evaluation.
- * `best_round` in agents/core/views gives the reasons.
- */
-export function bestRound(view: RunView): BestRound | null {
-  const scored = [...view.rounds.values()].flatMap(({ round, score, halves }) =>
-    score === null ? [] : [{ round, score, halves }],
-  );
-  if (view.base !== null) scored.push({ round: 0, score: view.base, halves: view.base_halves });
-  const isIndependent = scored.every(({ halves }) => halves !== null);
-  const candidates = scored.map(({ round, score, halves }) => ({
-    round,
-    selection: isIndependent ? halves!.selection : score,
-    report: isIndependent ? halves!.report : score,
-  }));
-  candidates.sort(
-    (a, b) => b.selection.accuracy - a.selection.accuracy || a.selection.loss - b.selection.loss || a.round - b.round,
-  );
-  const [best] = candidates;
-  return best === undefined ? null : { round: best.round, accuracy: best.report.accuracy, isIndependent };
 }

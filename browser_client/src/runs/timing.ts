@@ -16,8 +16,13 @@ const ACTIVITIES: Readonly<Record<Stage, string>> = {
 
 /** Return the seconds between two ISO 8601 times, or null if one is unknown. */
 export function secondsBetween(from: string | null, to: string | null): number | null {
-  return from === null || to === null ? null : Math.max(0, (Date.parse(to) - Date.parse(from)) / 1000);
+  return from === null || to === null
+    ? null
+    : Math.max(0, (Date.parse(to) - Date.parse(from) + belowMs(to) - belowMs(from)) / 1000);
 }
+
+/** Return the fraction of a millisecond that `Date` drops. Sums over short rounds would differ from those of Python. */
+const belowMs = (time: string): number => Number(`0.${/\.\d{3}(\d+)/.exec(time)?.[1] ?? 0}`);
 
 /** Return the seconds from the round's start to its new model, or null while there is none. */
 export const roundSeconds = (round: RoundView): number | null => secondsBetween(round.started_at, round.published_at);

@@ -28,6 +28,20 @@ export function encodeUpdate(delta: Float32Array<ArrayBuffer>, encoding: string)
   );
 }
 
+/** Return the bytes of an update with `count` values. It is NaN for an unknown encoding. */
+export function encodedSize(encoding: string, count: number): number {
+  if (encoding === 'float32') return 4 * count;
+  if (encoding === 'float16') return 2 * count;
+  if (encoding === 'int8') return 4 * Math.ceil(count / BLOCK) + count;
+  // A masked update ends with three reported figures.
+  if (encoding === 'masked') return 8 * (count + 3);
+  return 8 * keptOf(count, Number(encoding.replace('topk:', '')));
+}
+
+/** Return how many values `topk` keeps. Without the subtraction, a rounding error could keep one value more. */
+const keptOf = (count: number, fraction: number): number =>
+  Math.min(count, Math.max(1, Math.ceil(fraction * count - 1e-9)));
+
 /** Append the user's new state to an encoded update, if the run keeps one. Throws EncodingError if it is not finite. */
 export function withState(
   update: Uint8Array<ArrayBuffer>,
@@ -74,12 +88,10 @@ function encodeInt8(delta: Float32Array): Uint8Array<ArrayBuffer> {
 
 /** Keep a fraction of the values, the largest in magnitude. Return their uint32 indices, then their float32 values. */
 function encodeTopK(delta: Float32Array, fraction: number): Uint8Array<ArrayBuffer> {
-  // Without the subtraction, a rounding error in the product could keep one value more.
-  const kept = Math.min(delta.length, Math.max(1, Math.ceil(fraction * delta.length - 1e-9)));
   const largestFirst = Uint32Array.from(delta.keys()).sort(
     (a, b) => Math.abs(delta[b]!) - Math.abs(delta[a]!) || a - b,
   );
-  const indices = largestFirst.slice(0, kept).sort();
+  const indices = largestFirst.slice(0, keptOf(delta.length, fraction)).sort();
   return bytesOf([indices, Float32Array.from(indices, (index) => delta[index]!)]);
 }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { knownSettings } from '../../src/dashboard/pages/new_run';
+import { knownSettings, problemAt } from '../../src/dashboard/pages/new_run';
 import { DataUpload } from '../../src/dashboard/data/upload';
 import { type GatewayApi, GatewayError } from '../../src/gateway/api';
 
@@ -14,4 +14,10 @@ test('the problem of an upload is not shown for other data', async () => {
   const upload = new DataUpload({ order, upload: order } as unknown as GatewayApi, () => undefined);
   await upload.start({ name: 'a.csv', files: [{ path: 'a.csv', file: new Blob(['a']) }], hidden: 0 }, () => undefined);
   expect([upload.problemOf('a'), upload.problemOf('b'), upload.problemOf('')]).toEqual(['The disk is full.', '', '']);
+});
+
+test('a problem belongs to the field whose option and value it quotes', () => {
+  const message = 'no model reaches --stop-at 80 (write --stop-at 0.8)';
+  expect(problemAt('--stop-at', '80', message)).toBe('no model reaches 80 (write 0.8)');
+  expect([problemAt('--stop-at', '', message), problemAt('--users', '80', message)]).toEqual(['', '']);
 });

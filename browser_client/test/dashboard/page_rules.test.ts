@@ -1,12 +1,18 @@
 import { expect, test } from 'vitest';
-import { errorText, metricOf, thingsOf } from '../../src/dashboard/metric';
+import { errorText, metricBy, metricOf, thingsOf } from '../../src/dashboard/metric';
 import { spreadOf } from '../../src/dashboard/pages/sweep';
+import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../src/runs/class_measures';
+import { MEASURES } from '../../src/runs/criterion';
+import { parseDetails } from '../../src/runs/details';
+import { NEXT_TOKEN } from '../../src/schemas/generated/results';
 import { expectedExamples, type RunStart, trainsOnAll } from '../../src/runs/settings_table';
 import { about } from '../../src/runs/durations';
 import { vectors } from '../vectors';
 
 const cases = vectors<{
   about: [number, string][];
+  classes: { scores: { confusion: unknown[] }; values: Measures[]; means: Measures; rare: number[] }[];
+  criteria: [string, string][];
   errors: [number, string][];
   metrics: [string, number, string[]][];
   spreads: [number[], [number, number | null] | null][];
@@ -15,6 +21,31 @@ const cases = vectors<{
 
 test.each(cases.about)('%d expected seconds are written as in Python', (seconds, text) => {
   expect(about(seconds)).toBe(text);
+});
+
+const classesOf = (scores: { confusion: unknown[] }) => {
+  const classes = scores.confusion.map((_, at) => `c${at}`);
+  return measuredClasses(parseDetails(JSON.stringify({ classes, base: scores, updated: scores })), 'updated');
+};
+
+test.each(cases.classes)('classes are measured as in Python: $scores', ({ scores, values, means, rare }) => {
+  const classes = classesOf(scores);
+  expect(classes).toMatchObject(values);
+  for (const key of MEASURES) expect(meansOf(classes)[key]?.toFixed(12)).toBe(means[key]?.toFixed(12));
+  expect(rareClasses(classes).map(({ index }) => index)).toEqual(rare);
+});
+
+test('the class of the criterion leads, then the rarest, but no rare token', () => {
+  const classes = classesOf(cases.classes.at(-1)!.scores);
+  const leading = (kind: string, best_by: string) => leadingClasses(classes, { kind, best_by }).map(({ name }) => name);
+  expect(leading('vectors', 'accuracy')).toEqual(['c3', 'c1']);
+  expect(leading('vectors', 'f1:c1')).toEqual(['c1', 'c3']);
+  expect(leading(NEXT_TOKEN, 'f1:c0')).toEqual(['c0']);
+});
+
+test.each(cases.criteria)('the criterion %s is written as in Python', (criterion, expected) => {
+  const { name, text } = metricBy(criterion, 'vectors');
+  expect(`${name} ${text(0.742)}`).toBe(expected);
 });
 
 test.each(cases.errors)('the mean error %d is written as in Python', (error, text) => {

@@ -21,7 +21,7 @@ function runOf(...models: readonly (readonly [number, number | null])[]): RunVie
 
 test('curves begin with the base model and leave out models without a score', () => {
   const view = runOf([130, 0.6], [150, null], [7_300, 0.7]);
-  const accuracy = (axis: 'round' | 'time') => modelCurve(view, axis, (score) => score.accuracy);
+  const accuracy = (axis: 'round' | 'time') => modelCurve(view, axis, 'accuracy');
   expect(accuracy('round')).toEqual([
     [0, 0.5],
     [1, 0.6],
@@ -32,5 +32,5 @@ test('curves begin with the base model and leave out models without a score', ()
     [30, 0.6],
     [7_200, 0.7],
   ]);
-  expect(modelCurve(newRunView('run'), 'time', (score) => score.loss)).toEqual([]);
+  expect(modelCurve(newRunView('run'), 'time', 'loss')).toEqual([]);
 });

@@ -41,6 +41,11 @@ test('the best entry has the highest mean of its finished seeds', () => {
   expect(bestEntry({ ...sweep, entries: [{ ...sweep.entries[0]!, runs: [run(0, 'waiting', 0, null)] }] })).toBeNull();
 });
 
+test('a central baseline is never the best entry', () => {
+  const entries = sweep.entries.map((entry) => ({ ...entry, is_central: entry.name === 'b' }));
+  expect(bestEntry({ ...sweep, entries })?.name).toBe('a');
+});
+
 test('the chosen measure decides which entry is the best, and has a column', () => {
   const [a, b] = [sweep.entries[0]!, sweep.entries[1]!];
   const personal = { ...a, runs: a.runs.map((each) => ({ ...each, users: 0.9, late: 0.8 })) };

@@ -1,8 +1,10 @@
 /** Fold the events of test vectors, and compare a view with that of Python. */
+import { bestRound, isIndependent, resultOf, scoredRounds } from '../../src/runs/best';
+import type { Cost } from '../../src/runs/cost';
 import { readEntry } from '../../src/runs/entry';
 import { epsilonSoFar, privacyNotes } from '../../src/runs/privacy';
 import { awaitedHelpers, isMasked, phaseOf, type RoundView } from '../../src/runs/round_view';
-import { bestRound, foldEvent, ownAccuracyByRound, type RunView } from '../../src/runs/run_view';
+import { foldEvent, ownAccuracyByRound, type RunView } from '../../src/runs/run_view';
 import type { Score } from '../../src/schemas/generated/events';
 
 /** A CloudEvent with its sequence and time in the stream. */
@@ -25,10 +27,24 @@ const without = (object: object, ...keys: string[]): object =>
 const scoreJson = (score: Score | null): object | null =>
   score && Object.fromEntries(Object.entries(score).filter(([, value]) => value !== null));
 
+/** Round to microseconds, the precision of times. */
+const costJson = (cost: Cost): object => ({ ...cost, seconds: cost.seconds.toFixed(6) });
+
 const PROTECTED = ['helpers', 'closed_at', 'checked_at', 'summed_at', 'clip_norm', 'privacy'];
 
 const roundJson = (round: RoundView): object => ({
-  ...without(round, 'sequences', 'excluded', 'failed', 'leavesLate', 'halves', 'hostile', 'compared', ...PROTECTED),
+  ...without(
+    round,
+    'sequences',
+    'excluded',
+    'failed',
+    'leavesLate',
+    'halves',
+    'hostile',
+    'compared',
+    'hasPredictions',
+    ...PROTECTED,
+  ),
   ...(isMasked(round) && {
     checked_at: Object.fromEntries(round.checked_at),
     summed_at: Object.fromEntries(round.summed_at),
@@ -43,6 +59,7 @@ const roundJson = (round: RoundView): object => ({
 /** Return the view in the JSON format of Python's view, which has neither attacks nor how a run was simulated. */
 export function runJson(view: RunView): object {
   const best = bestRound(view);
+  const latest = scoredRounds(view).at(-1);
   return {
     ...without(view, 'router', 'simulated', 'attack', 'attackers', 'base_halves', 'protection'),
     ...(view.protection?.terms && {
@@ -59,8 +76,10 @@ export function runJson(view: RunView): object {
     kind: view.started_at === null ? null : view.kind,
     base: scoreJson(view.base),
     best_round: best?.round ?? null,
-    best_accuracy: best?.accuracy ?? null,
-    best_is_independent: best?.isIndependent ?? null,
+    best_accuracy: best && (best.halves?.report ?? best.score).accuracy,
+    best_is_independent: best && best.halves !== null,
+    independent_result: latest && isIndependent(view, latest) ? scoreJson(resultOf(view, latest)) : null,
+    cost: [...view.cost.rounds.values(), view.cost.total].map(costJson),
     own_accuracy: [...ownAccuracyByRound(view)].map(([round, accuracy]) => ({ round, accuracy })),
     waiting: view.users - view.labelled.size,
     labelled: [...view.labelled],
@@ -77,6 +96,7 @@ export function shownOf(view: unknown): object {
   const { labelled, clients, rounds } = view as Record<string, readonly { readonly user: string }[]>;
   return {
     ...without(view as object, 'seed', 'base_model', 'labels', 'latest'),
+    cost: (view as { cost: Cost[] }).cost.map(costJson),
     labelled: labelled!.map(({ user }) => user),
     clients: clients!.map((client) => without(client, 'kind', 'last_at')),
     rounds: rounds!.map((round) => without(round, 'deadline', 'strategy', 'submitted')),

@@ -1,25 +1,23 @@
-/** Compare runs: accuracy, loss, duration and results by class, and the settings that differ. */
+/** Compare runs: scores, cost and results by class, and the settings that differ. */
 import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { bestRound, isIndependent, resultOf, scoredRounds } from '../../runs/best';
+import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/class_measures';
+import { type ClassMeasure, measureOf, valueIn } from '../../runs/criterion';
 import { modelCurve, type XAxis } from '../../runs/curves';
-import { changes, type ClassChange, formatPoints, pointsGained } from '../../runs/details';
-import {
-  accuracyByRound,
-  bestRound,
-  latestAccuracy,
-  roundsDone,
-  roundsNeeded,
-  type RunView,
-} from '../../runs/run_view';
+import { displayName, formatPoints } from '../../runs/details';
+import type { RunView } from '../../runs/run_view';
 import { differences, settingsOf, shortDigest } from '../../runs/settings_table';
 import { duration, formatSeconds } from '../../runs/durations';
 import { roundSeconds, usualSeconds } from '../../runs/timing';
+import { DEFAULT_KIND } from '../../schemas/generated/constants';
+import { CLASS_MEASURES, DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { runStartOf, useDetails, useModel } from '../context';
-import { capital, counted, percent, roundName, toDecimals } from '../format';
-import { metricOf, sharedName, sharedText } from '../metric';
+import { capital, counted, megabytes, percent, roundName, roundsText, toDecimals } from '../format';
+import { criteriaOf, metricBy, metricOf, sharedName, sharedText } from '../metric';
 import { isMissing, type OpenRun } from '../model';
-import { AxisChoice, type Curve, LineChart } from '../parts/charts';
-import { MAX_CLASSES } from '../parts/classes';
+import { AxisChoice, type Curve, LineChart, useCriterion } from '../parts/charts';
+import { MAX_CLASSES } from '../parts/class_measures';
 import { Banner, Card, Heading, Link, markedIn } from '../parts/elements';
 import { privacyText } from '../parts/privacy';
 import { Table, useFirstRows } from '../parts/tables';
@@ -90,8 +88,10 @@ function Comparison({ names, runs }: Compared): JSX.Element {
   const views = runs.map(({ playback }) => playback.view);
   const curves = (pointsOf: (view: RunView) => Curve['points']): Curve[] =>
     views.map((view, at) => ({ name: names[at]!, colour: `run-${at}`, points: pointsOf(view) }));
-  const accuracy = curves((view) => modelCurve(view, axis, (score) => score.accuracy));
-  const loss = curves((view) => modelCurve(view, axis, (score) => score.loss));
+  const [criterion, choice] = useCriterion(views);
+  const chosen = criterion === DEFAULT_CRITERION ? null : metricBy(criterion, DEFAULT_KIND);
+  const scores = curves((view) => modelCurve(view, axis, criterion));
+  const loss = curves((view) => modelCurve(view, axis, 'loss'));
   const time = curves(({ rounds }) =>
     [...rounds.values()].flatMap((round) => {
       const seconds = roundSeconds(round);
@@ -111,13 +111,21 @@ function Comparison({ names, runs }: Compared): JSX.Element {
   const textOf = (value: string): string => modelNames.get(value) ?? (value || '–');
   return (
     <>
-      <Card title="Curves" aside={<AxisChoice axis={axis} onChoose={setAxis} />}>
+      <Card
+        title="Curves"
+        aside={
+          <div class="tools">
+            {choice}
+            <AxisChoice axis={axis} onChoose={setAxis} />
+          </div>
+        }
+      >
         <div class="charts">
           <LineChart
-            title={`${capital(sharedName(kinds))} by ${axis}`}
+            title={`${capital(chosen?.name ?? sharedName(kinds))} by ${axis}`}
             xLabel={axis}
-            format={sharedText(kinds)}
-            curves={accuracy}
+            format={chosen?.text ?? sharedText(kinds)}
+            curves={scores}
           />
           <LineChart title={`Loss by ${axis}`} xLabel={axis} format={(value) => toDecimals(value, 2)} curves={loss} />
           <LineChart title="Duration by round" xLabel="round" hasSeconds format={formatSeconds} curves={time} />
@@ -138,7 +146,9 @@ function Comparison({ names, runs }: Compared): JSX.Element {
           )}
         </Card>
       </div>
-      {kinds.every((kind) => metricOf(kind).hasClasses) && <ByClass names={names} runs={runs} />}
+      {kinds.every((kind) => metricOf(kind).hasClasses) && (
+        <ByClass names={names} runs={runs} measure={measureOf(criterion)} />
+      )}
     </>
   );
 }
@@ -174,22 +184,39 @@ function ByRun(props: {
 
 function Results({ names, runs }: Compared): JSX.Element {
   const views = runs.map(({ playback }) => playback.view);
-  const latest = views.map(latestAccuracy);
-  const metrics = views.map(({ kind }) => metricOf(kind));
+  const models = views.map(scoredRounds);
   const name = sharedName(views.map(({ kind }) => kind));
+  /** Return the result of a run's base model (0) or latest model (-1). */
+  const valueOf = (at: number, model: 0 | -1, criterion: string): number | null => {
+    const scored = models[at]!.at(model);
+    return valueIn(scored && resultOf(views[at]!, scored), criterion, views[at]!.best_by);
+  };
+  const latest = (criterion: string): string[] =>
+    views.map(({ kind }, at) => metricBy(criterion, kind).text(valueOf(at, -1, criterion)));
+  const isHalf = views.map((view, at) => models[at]!.some((scored) => isIndependent(view, scored)));
+  const isByAccuracy = views.every(({ best_by }) => best_by === DEFAULT_CRITERION);
   const rows: readonly (readonly [string, readonly ComponentChildren[]])[] = [
     ['status', views.map(({ status }) => status)],
-    [`latest ${name}`, latest.map((accuracy, at) => metrics[at]!.text(accuracy))],
-    [`best ${name}`, views.map(bestAccuracy)],
+    ...(isHalf.includes(true)
+      ? [['measured on', isHalf.map((half) => (half ? 'the report half' : 'all held-out examples'))] as const]
+      : []),
+    [`latest ${name}`, latest(DEFAULT_CRITERION)],
     [
-      `${name === 'score' ? 'change' : metrics[0]!.unitOfChange} vs. base model`,
-      views.map((view, at) =>
-        view.base === null || latest[at] === null ? '–' : metrics[at]!.change(latest[at]! - view.base.accuracy),
-      ),
+      `${name === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange} vs. base model`,
+      views.map(({ kind }, at) => {
+        const [base, last] = [valueOf(at, 0, DEFAULT_CRITERION), valueOf(at, -1, DEFAULT_CRITERION)];
+        return base === null || last === null ? '–' : metricOf(kind).change(last - base);
+      }),
     ],
+    ...criteriaOf(views)
+      .filter(measureOf)
+      .map((criterion) => [`latest ${metricBy(criterion, DEFAULT_KIND).name}`, latest(criterion)] as const),
+    [isByAccuracy ? `best ${name}` : 'best model', views.map((view) => bestText(view, !isByAccuracy))],
     ...(views.some(({ protection }) => protection !== null) ? [['privacy', views.map(privacyText)] as const] : []),
-    ['rounds completed', views.map((view) => `${roundsDone(view)} / ${roundsNeeded(view)}`)],
+    ['rounds completed', views.map(roundsText)],
     ['users', views.map(({ users }) => counted(users))],
+    ['MB up', views.map(({ cost }) => megabytes(cost.total.bytes_up))],
+    ['MB down', views.map(({ cost }) => megabytes(cost.total.bytes_down))],
     [
       'median round duration',
       views.map((view) => {
@@ -211,44 +238,52 @@ function Results({ names, runs }: Compared): JSX.Element {
   );
 }
 
-/** Return the accuracy of the run's best model on the held-out examples, and its round. */
-function bestAccuracy(view: RunView): string {
+/** Return the value of `best_by` for the run's best model, and its round. */
+function bestText(view: RunView, isNamed: boolean): string {
   const best = bestRound(view);
   if (best === null) return '–';
-  return `${metricOf(view.kind).text(accuracyByRound(view).get(best.round) ?? null)}, ${roundName(best.round)}`;
+  const metric = metricBy(view.best_by, view.kind);
+  const value = metric.text(valueIn(resultOf(view, best), view.best_by, view.best_by));
+  return `${isNamed ? `${metric.name} ` : ''}${value}, ${roundName(best.round)}`;
 }
 
-function ByClass({ names, runs }: Compared): JSX.Element | null {
+/** One measure of each class on all held-out examples, rare classes first. A class's accuracy is its recall. */
+function ByClass({ names, runs, measure }: Compared & { measure: ClassMeasure | null }): JSX.Element | null {
   // Preact needs the same number of hooks in each rendering, whatever the number of runs.
   const loaded = Array.from({ length: MAX_RUNS }, (_, at) => useDetails(runs[at] ?? runs[0]!)).slice(0, runs.length);
-  const tables = loaded.map(({ value, isLoading }) => {
-    // While loading, the value can be that of a run that was removed from the comparison.
-    const classes = value === null || isLoading ? [] : changes(value);
-    return new Map(classes.map((change) => [change.name, change]));
-  });
-  const classes = [...new Set(tables.flatMap((table) => [...table.keys()]))];
+  // While loading, the value can be that of a run that was removed from the comparison.
+  const measured = (model: 'base' | 'updated'): (readonly MeasuredClass[])[] =>
+    loaded.map(({ value, isLoading }) => (value === null || isLoading ? [] : measuredClasses(value, model)));
+  const [base, latest] = [measured('base'), measured('updated')];
+  const leading = latest.flatMap((classes, at) => leadingClasses(classes, runs[at]!.playback.view));
+  const classes = [...new Set([...leading, ...latest.flat()].map(({ name }) => name))];
   const [shown, more] = useFirstRows(classes, MAX_CLASSES, 'classes');
   if (classes.length === 0) return null;
+  const title = `${measure === null ? 'Accuracy' : capital(CLASS_MEASURES[measure])} by class`;
+  const cell = (name: string, at: number): ComponentChildren => {
+    const [before, after] = [base, latest].map(
+      (model) => model[at]!.find((each) => each.name === name)?.[measure ?? 'recall'] ?? null,
+    ) as [number | null, number | null];
+    if (before === null || after === null) return '–';
+    const [auc, gained] = [metricBy('auc', DEFAULT_KIND), after - before];
+    return (
+      <>
+        {measure === 'auc' ? auc.text(after) : percent(after)}{' '}
+        <small data-tone={gained > 0 ? 'gain' : gained < 0 ? 'loss' : undefined}>
+          {measure === 'auc' ? auc.change(gained) : formatPoints(100 * gained)}
+        </small>
+      </>
+    );
+  };
   return (
-    <Card title="Accuracy by class" id="by-class">
+    <Card title={title} id="by-class">
       <ByRun
-        label="Accuracy by class"
+        label={title}
         first="Class"
         names={names}
-        rows={shown.map((name) => [name, tables.map((table) => accuracyOf(table.get(name)))])}
+        rows={shown.map((name) => [displayName(name), runs.map((_, at) => cell(name, at))])}
       />
       {more}
     </Card>
-  );
-}
-
-function accuracyOf(change: ClassChange | undefined): ComponentChildren {
-  if (change === undefined) return '–';
-  const gained = pointsGained(change);
-  return (
-    <>
-      {percent(change.final)}{' '}
-      <small data-tone={gained > 0 ? 'gain' : gained < 0 ? 'loss' : undefined}>{formatPoints(gained)}</small>
-    </>
   );
 }

@@ -41,6 +41,13 @@ export const knownSettings = (fields: readonly { readonly name: string }[], valu
   Object.fromEntries(fields.flatMap(({ name }) => (Object.hasOwn(values, name) ? [[name, values[name]!]] : [])));
 
 /**
+ * Return a message for the field whose option and value it quotes, as in `--stop-at 80`, without the option. Returns an
+ * empty text for any other message.
+ */
+export const problemAt = (option: string, value: string, message: string): string =>
+  option !== '' && value !== '' && message.includes(`${option} ${value}`) ? message.replaceAll(`${option} `, '') : '';
+
+/**
  * `like` is the name of the run whose settings, data and model are the defaults. `data` is the id of uploaded data. At
  * least one of them is empty.
  */
@@ -136,12 +143,14 @@ function Form(props: {
     setBusy(false);
   };
   const problems = result?.problems ?? {};
+  const problemOf = ({ name, option, value }: FormField): string =>
+    problems[name] ?? problemAt(option, values[name] ?? value, problems[''] ?? problem);
   const row = (setting: FormField): JSX.Element => (
     <Field
       key={setting.name}
       setting={setting}
       value={values[setting.name] ?? setting.value}
-      problem={problems[setting.name] ?? ''}
+      problem={problemOf(setting)}
       onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
     />
   );
@@ -169,7 +178,7 @@ function Form(props: {
             {fields.filter(({ more }) => !more).map(row)}
           </div>
           <details
-            open={isUnfolded || folded.some((setting) => problems[setting.name] !== undefined)}
+            open={isUnfolded || folded.some((setting) => problemOf(setting) !== '')}
             onToggle={(event) => setUnfolded(event.currentTarget.open)}
           >
             <summary>Advanced settings</summary>
@@ -225,7 +234,7 @@ function Form(props: {
 }
 
 function Field(props: {
-  setting: Omit<FormField, 'more' | 'group'>;
+  setting: Omit<FormField, 'more' | 'group' | 'option'>;
   value: string;
   problem: string;
   onChange: (value: string) => void;

@@ -1,6 +1,7 @@
 /** One round: how long each stage took and why, the timeline of each user, and rejected updates. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { valueIn } from '../../runs/criterion';
 import {
   awaitedHelpers,
   isCounted,
@@ -12,20 +13,22 @@ import {
   type RoundView,
   type TaskView,
 } from '../../runs/round_view';
-import { ownAccuracyByRound, roundsNeeded } from '../../runs/run_view';
+import { measuresOwn, ownAccuracyByRound, roundsNeeded } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
 import { formatSeconds } from '../../runs/durations';
 import { computationStart, explainRound, secondsBetween, secondsByStage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
-import { ageOf, quantity, stateOf, toSignificant } from '../format';
-import { errorText, metricOf, thingsOf } from '../metric';
+import { ageOf, megabytes, quantity, stateOf, toSignificant } from '../format';
+import { errorText, furtherCriterion, metricBy, metricOf, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
+import { ClassMeasures } from '../parts/class_measures';
 import { Card, Chip, ExternalText, Figure, Heading, Link, markedIn, Notice } from '../parts/elements';
+import { Change } from '../parts/headline';
 import { epsilonText, HelperSteps } from '../parts/privacy';
 import { LongList, Table, useFirstRows } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import type { Route } from '../route';
-import { Accuracy, Quorum } from './run';
+import { Quorum } from './run';
 
 /** Number of rejected updates to show at first. */
 const MAX_REJECTED = 50;
@@ -54,6 +57,8 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const things = thingsOf(view.kind);
   const own = ownAccuracyByRound(view);
   const isPlain = view.protection === null;
+  const further = furtherCriterion(view, round.score ?? undefined);
+  const cost = view.cost.rounds.get(number);
   if (view.rounds_planned > 0 && number > roundsNeeded(view)) {
     return <Notice title={`Round ${number}`}>This run has only {quantity(roundsNeeded(view), 'rounds')}.</Notice>;
   }
@@ -70,23 +75,29 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         </span>
       </Heading>
       <dl class="figures">
-        {metric.hasClasses && isPlain && (
-          <Accuracy
+        {further !== null && (
+          <Change
+            metric={metricBy(further, view.kind)}
+            label={`${metricBy(further, view.kind).name} on held-out ${things} after this round`}
+            value={valueIn(round.score, further, view.best_by)}
+            before={valueIn(before, further, view.best_by)}
+          />
+        )}
+        {measuresOwn(view) && (
+          <Change
             metric={metric}
             label={`${metric.name} on own ${things} after this round`}
             value={own.get(number)}
             before={own.get(number - 1)}
           />
         )}
-        <Accuracy
+        <Change
           metric={metric}
           label={`${metric.name} on held-out ${things} after this round`}
           value={round.score?.accuracy}
           before={before?.accuracy}
         />
-        {metric.hasClasses && isPlain && (
-          <Figure value={round.mismatched_images} label={`own ${things} misclassified before`} />
-        )}
+        {measuresOwn(view) && <Figure value={round.mismatched_images} label={`own ${things} misclassified before`} />}
         {!metric.hasClasses && (
           <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
         )}
@@ -109,6 +120,12 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           <Card title="Updates">
             <Quorum run={run} round={round} />
             <UserGrid run={run} round={round} />
+            {cost !== undefined && (
+              <p class="lead" id="cost">
+                Cost: {megabytes(cost.bytes_up)} MB up, {megabytes(cost.bytes_down)} MB down, and{' '}
+                {formatSeconds(cost.seconds)} from the plan to the model.
+              </p>
+            )}
           </Card>
         )}
       </div>
@@ -127,6 +144,11 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
               <Waterfall round={round} version={version} now={now} />
             )}
           </Card>
+          {metric.hasClasses && round.score !== null && (
+            <Card title="Measures by class" id="classes">
+              <ClassMeasures run={run} round={number} />
+            </Card>
+          )}
         </>
       )}
     </>
@@ -252,7 +274,7 @@ function Waterfall({ round, version, now }: { round: RoundView; version: number;
         </label>
         <ul class="key" aria-hidden="true">
           <li data-part="waited">{isMasked(round) ? 'from the task to its update' : 'waiting for a client'}</li>
-          {!isMasked(round) && <li data-part="predicted">predicting</li>}
+          {!isMasked(round) && round.hasPredictions && <li data-part="predicted">predicting</li>}
           {!isMasked(round) && <li data-part="trained">training</li>}
           {round.refused + round.rejections > 0 && <li data-part="refused">rejected</li>}
         </ul>

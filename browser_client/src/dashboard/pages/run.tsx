@@ -1,11 +1,12 @@
 /** One run: the quality of its model, the progress of the current round, and its clients. */
 import type { JSX } from 'preact';
+import { bestRound, scoredRounds } from '../../runs/best';
+import { valueIn } from '../../runs/criterion';
 import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
 import {
   accuracyByRound,
-  bestRound,
   currentRound,
-  latestScore,
+  measuresOwn,
   ownAccuracyByRound,
   roundsDone,
   roundsNeeded,
@@ -14,7 +15,7 @@ import {
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { absentHelpers } from '../../runs/privacy';
 import { timeLeft } from '../../runs/pace';
-import { roundSeconds, usualSeconds } from '../../runs/timing';
+import { roundSeconds } from '../../runs/timing';
 import { useDetails, useModel, useRunName, useSections } from '../context';
 import {
   asSentence,
@@ -22,18 +23,19 @@ import {
   counted,
   currentTask,
   endReason,
+  megabytes,
   NONE,
   quantity,
-  roundName,
   runTime,
   statusText,
   toDecimals,
 } from '../format';
-import { errorText, type Metric, metricOf, thingsOf } from '../metric';
+import { errorText, furtherCriterion, metricBy, metricOf, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { Curves } from '../parts/charts';
 import { Classes, Confusion } from '../parts/classes';
-import { Banner, Bar, Card, Chip, ExternalText, Figure, Heading, Link } from '../parts/elements';
+import { Banner, Bar, Card, Chip, ExternalText, Heading, Link } from '../parts/elements';
+import { Headline } from '../parts/headline';
 import { ManageRun } from '../parts/manage_run';
 import { epsilonText, MaskedChip, Privacy } from '../parts/privacy';
 import { Table, useFirstRows } from '../parts/tables';
@@ -58,7 +60,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
     <>
       <RunHeading run={run} />
       <Ended view={view} />
-      <Metrics view={view} />
+      <Headline view={view} details={details} />
       {view.protection !== null && <Privacy view={view} protection={view.protection} />}
       <div class="columns wide-first">
         {sections > 1 && <Curves view={view} />}
@@ -68,7 +70,9 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
         <>
           <Rounds view={view} />
           <div class="columns">
-            {details !== null && isCompared && metricOf(view.kind).hasClasses && <Classes details={details} />}
+            {details !== null && (isCompared || view.status === 'completed') && metricOf(view.kind).hasClasses && (
+              <Classes run={run} details={details} />
+            )}
             {details !== null && isCompared && (
               <Confusion details={details} hasClasses={metricOf(view.kind).hasClasses} />
             )}
@@ -120,7 +124,7 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
       <span class="soft">
         <ExternalText>{statusText(view, currentRound(view))}</ExternalText>
         {seconds !== null && `${view.finished_at === null ? ' ·' : ' after'} ${duration(seconds)}`}
-        {left !== null && `, ${about(left)} to go`}
+        {left !== null && `, ${view.has_stop_rule ? 'at most ' : ''}${about(left)} to go`}
         {view.simulated?.devices && (
           <>
             {' '}
@@ -136,14 +140,16 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
-/** Explain why a run ended before its last round, with a link to a failed round. */
+/** Explain why a run ended before its last round or missed its target, with a link to a failed round. */
 function Ended({ view }: { view: RunView }): JSX.Element | null {
   const name = useRunName();
-  if (roundsNeeded(view) < view.rounds_planned) {
+  const done = roundsDone(view);
+  if (roundsNeeded(view) < view.rounds_planned || (view.has_stop_rule && view.status === 'completed')) {
     return (
       <p class="banner" data-kind="done" id="ended">
-        <b>The run is complete after {quantity(roundsDone(view), 'rounds')}.</b>{' '}
-        <ExternalText>{asSentence(view.reason)}</ExternalText>
+        <b>The run is complete {done === 0 ? 'without any round' : `after ${quantity(done, 'rounds')}`}.</b>{' '}
+        {view.reason !== '' && <ExternalText>{asSentence(view.reason)}</ExternalText>}
+        {view.has_stop_rule && ' The result is measured on the report half, which took no part in stopping.'}
       </p>
     );
   }
@@ -156,74 +162,6 @@ function Ended({ view }: { view: RunView }): JSX.Element | null {
         <Link to={{ view: 'round', run: name, round: failed.round }}>Details of round {failed.round}</Link>
       )}
     </Banner>
-  );
-}
-
-function Metrics({ view }: { view: RunView }): JSX.Element {
-  const accuracy = accuracyByRound(view);
-  const score = latestScore(view);
-  const best = bestRound(view);
-  const metric = metricOf(view.kind);
-  const things = thingsOf(view.kind);
-  const rounds = [...view.rounds.values()];
-  const trained = rounds.reduce((sum, round) => sum + round.trained_images, 0);
-  const usual = usualSeconds(rounds);
-  const isPlain = view.protection === null;
-  return (
-    <dl class="figures">
-      {metric.hasClasses && isPlain && (
-        <Latest metric={metric} on={`own ${things}`} accuracy={ownAccuracyByRound(view)} />
-      )}
-      <Latest metric={metric} on={`held-out ${things}`} accuracy={accuracy} />
-      {!metric.hasClasses && <Figure value={errorText(score?.mean_absolute_error)} label="mean absolute error" />}
-      {best !== null && accuracy.get(best.round)! > score!.accuracy && (
-        <Figure
-          value={metric.text(accuracy.get(best.round) ?? null)}
-          label={`best ${metric.name} on held-out ${things}: ${roundName(best.round)}`}
-        />
-      )}
-      <Figure value={`${roundsDone(view)} / ${roundsNeeded(view)}`} label="rounds completed" />
-      <Figure value={view.users} label="users" />
-      {isPlain && <Figure value={trained} label="training examples processed" />}
-      <Figure value={usual === null ? '–' : formatSeconds(usual)} label="median round duration" />
-    </dl>
-  );
-}
-
-/** The accuracy of the latest model for which it is known, and its change since the base model. */
-function Latest(props: { metric: Metric; on: string; accuracy: ReadonlyMap<number, number> }): JSX.Element {
-  const { metric, on, accuracy } = props;
-  const round = Math.max(...accuracy.keys());
-  const model = accuracy.size === 0 ? '' : round === 0 ? ' with the base model' : ` after round ${round}`;
-  return (
-    <Accuracy
-      metric={metric}
-      label={`${metric.name} on ${on}${model}`}
-      value={accuracy.get(round)}
-      before={round === 0 ? undefined : accuracy.get(0)}
-    />
-  );
-}
-
-/** An accuracy, and its change since the one of an earlier model. */
-export function Accuracy(props: {
-  metric: Metric;
-  label: string;
-  value: number | undefined;
-  before: number | undefined;
-}): JSX.Element {
-  const { metric, label, value = null, before = null } = props;
-  const change = value === null || before === null ? null : value - before;
-  return (
-    <Figure
-      value={
-        <>
-          {metric.text(value)}{' '}
-          {change !== null && <small data-tone={change >= 0 ? 'gain' : 'loss'}>{metric.change(change)}</small>}
-        </>
-      }
-      label={label}
-    />
   );
 }
 
@@ -297,7 +235,10 @@ export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.
 
 function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const name = useRunName();
-  const rounds = [...view.rounds.values()].sort((a, b) => b.round - a.round);
+  // The next round can have been requested when a run completes early.
+  const rounds = [...view.rounds.values()]
+    .filter(({ round }) => round <= roundsNeeded(view))
+    .sort((a, b) => b.round - a.round);
   const [shown, more] = useFirstRows(rounds, MAX_ROUNDS, 'rounds');
   if (rounds.length === 0) return null;
   const longest = Math.max(...rounds.map((round) => roundSeconds(round) ?? 0));
@@ -308,10 +249,14 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const things = thingsOf(view.kind);
   const { hasClasses } = metric;
   const isPlain = view.protection === null;
+  const further = furtherCriterion(view, scoredRounds(view).at(-1)?.score);
   const head = [
     'Round',
-    hasClasses &&
-      isPlain && { text: `Own ${things}`, title: `Accuracy on the users' own ${things}. The next round measures it.` },
+    further !== null && capital(metricBy(further, view.kind).name),
+    measuresOwn(view) && {
+      text: `Own ${things}`,
+      title: `Accuracy on the users' own ${things}. The next round measures it.`,
+    },
     hasClasses ? { text: `Held-out ${things}`, title: `Accuracy on held-out ${things}` } : capital(metric.name),
     !hasClasses && { text: 'Mean error', title: 'Mean absolute error on held-out examples, in the unit of the label' },
     hasBackdoor && {
@@ -324,22 +269,28 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
     isPlain
       ? { text: 'Trained on', title: 'Examples that training processed, including augmented copies' }
       : 'ε so far',
+    { text: 'MB up', title: 'Megabytes that all users together sent' },
+    { text: 'MB down', title: 'Megabytes that all users together received' },
     'Duration',
   ];
   const row = (round: RoundView): JSX.Element => {
     const seconds = roundSeconds(round);
     const rejected = rejectedTasks(round).length;
+    const cost = view.cost.rounds.get(round.round);
     return (
       <tr key={round.round}>
         <th scope="row">
           <Link to={{ view: 'round', run: name, round: round.round }}>Round {round.round}</Link>{' '}
           {round.round === best?.round && (
-            <span title="chosen on half of the held-out examples">
+            <span
+              title={`by ${metricBy(view.best_by, view.kind).name} on ${best.halves ? 'half of ' : ''}the held-out ${things}`}
+            >
               <Chip kind="best">best</Chip>
             </span>
           )}
         </th>
-        {hasClasses && isPlain && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
+        {further !== null && <td>{metricBy(further, view.kind).text(valueIn(round.score, further, view.best_by))}</td>}
+        {measuresOwn(view) && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
         <td>{round.failed ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
         {!hasClasses && <td>{errorText(round.score?.mean_absolute_error)}</td>}
         {hasBackdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
@@ -349,6 +300,8 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
         </td>
         <td data-tone={rejected > 0 ? 'loss' : undefined}>{rejected}</td>
         <td>{isPlain ? counted(round.trained_images) : round.privacy && epsilonText(round.privacy.epsilon)}</td>
+        <td>{cost ? megabytes(cost.bytes_up) : NONE}</td>
+        <td>{cost ? megabytes(cost.bytes_down) : NONE}</td>
         <td class="time">
           <span style={{ width: `${longest === 0 || seconds === null ? 0 : (100 * seconds) / longest}%` }} />
           <b>{seconds === null ? whyNoDuration(view, round) : formatSeconds(seconds)}</b>
@@ -362,14 +315,27 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
         {shown.map(row)}
       </Table>
       {more}
+      <TotalCost view={view} />
     </Card>
   );
 }
 
+function TotalCost({ view: { cost, simulated } }: { view: RunView }): JSX.Element | null {
+  if (cost.rounds.size === 0) return null;
+  const { bytes_up, bytes_down, seconds } = cost.total;
+  return (
+    <p class="lead" id="cost">
+      Cost of {quantity(cost.rounds.size, 'rounds')}: {megabytes(bytes_up)} MB up, {megabytes(bytes_down)} MB down, and{' '}
+      {formatSeconds(seconds)}
+      {simulated?.devices && ' of virtual time'} without labelling and evaluation.
+    </p>
+  );
+}
+
 /** Describe a round that has no model. */
-function whyNoDuration({ finished_at, status }: RunView, { failed, planned_at }: RoundView): string {
+function whyNoDuration({ finished_at }: RunView, { failed, planned_at }: RoundView): string {
   if (failed) return NONE;
-  if (finished_at !== null) return status === 'completed' ? 'not needed' : 'unfinished';
+  if (finished_at !== null) return 'unfinished';
   return planned_at === null ? 'requested' : 'in progress';
 }
 

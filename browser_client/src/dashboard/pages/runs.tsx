@@ -3,11 +3,12 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { duration } from '../../runs/durations';
 import type { RunLine } from '../../schemas/generated/gateway';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { capital, counted, quantity, roundName } from '../format';
-import { metricOf, sharedName } from '../metric';
+import { metricBy, metricOf, sharedName } from '../metric';
 import { isMissing } from '../model';
-import { Bar, Card, Chip, FileButton, Heading, Link } from '../parts/elements';
+import { Bar, Card, Chip, ExternalText, FileButton, Heading, Link } from '../parts/elements';
 import { MaskedChip } from '../parts/privacy';
 import { Table, useFirstRows } from '../parts/tables';
 import { MAX_RUNS } from './compare';
@@ -24,7 +25,8 @@ export function RunsPage(): JSX.Element {
   const lines = [...(model.runList ?? [])].reverse();
   const [shown, more] = useFirstRows(lines, MAX_RUNS_LISTED, 'runs');
   const files = [...model.opened].filter(([, run]) => run.feed === null && !isMissing(run));
-  const metric = capital(sharedName(lines.map(({ kind }) => kind)));
+  const hasFurther = lines.some(({ further }) => further !== '');
+  const metric = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => kind)));
   const toggle = (run: string): void =>
     setChosen(chosen.includes(run) ? chosen.filter((other) => other !== run) : [...chosen, run]);
   return (
@@ -89,10 +91,11 @@ function Line(props: {
 }): JSX.Element {
   const { line, now, chosen, full, onToggle } = props;
   const { run, status, rounds, models, accuracy, base_accuracy: base, users, started_at: started } = line;
-  const { best_round: best } = line;
-  const metric = metricOf(line.kind);
-  // A protected run completes early when its budget is spent.
-  const needed = line.is_protected && status === 'completed' ? models : rounds;
+  const { best_round: best, best_by, further, kind } = line;
+  const metric = metricOf(kind);
+  // A stop rule or a spent privacy budget completes a run early.
+  const isEarly = status === 'completed' && models < rounds;
+  const by = best_by === (further || DEFAULT_CRITERION) ? '' : ` ${metricBy(best_by, kind).name}`;
   const gain = accuracy === null || base === null || models === 0 ? null : accuracy - base;
   return (
     <tr>
@@ -112,14 +115,28 @@ function Line(props: {
         <Chip kind={status}>{status}</Chip>
       </td>
       <td class="progress wide">
-        <Bar label="rounds done" share={models / needed} />
-        {models} / {needed}
+        <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />
+        {isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}
       </td>
       <td>
-        {!metric.hasClasses && accuracy !== null && `${metric.name} `}
-        {metric.text(accuracy)}{' '}
-        {gain !== null && <small data-tone={gain >= 0 ? 'gain' : 'loss'}>{metric.change(gain)}</small>}
-        {best !== null && best !== models && <small class="best">best: {roundName(best)}</small>}
+        {further !== '' ? (
+          <>
+            <ExternalText>{metricBy(further, kind).name}</ExternalText>{' '}
+            {metricBy(further, kind).text(line.further_value)}
+            <small class="best">accuracy {metric.text(accuracy)}</small>
+          </>
+        ) : (
+          <>
+            {!metric.hasClasses && accuracy !== null && `${metric.name} `}
+            {metric.text(accuracy)}{' '}
+            {gain !== null && <small data-tone={gain >= 0 ? 'gain' : 'loss'}>{metric.change(gain)}</small>}
+          </>
+        )}
+        {best !== null && best !== models && (
+          <small class="best">
+            best{by}: {roundName(best)}
+          </small>
+        )}
       </td>
       <td class="wide">{counted(users)}</td>
       <td title={new Date(started).toLocaleString()}>{duration((now - Date.parse(started)) / 1000)} ago</td>

@@ -96,16 +96,18 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
   const { entries, dimensions } = sweep;
   const measures = shownMeasures(sweep);
   const isPercentage = (measure: Measure): boolean => measure !== 'loss' && sweep.is_percentage;
+  // Without settings that vary, only a column of its own can name the central baseline.
+  const hasTraining = dimensions.length === 0 && entries.some(({ is_central }) => is_central);
   const head = [
-    ...dimensions.map((text) => ({ text, class: 'names-rows' })),
+    ...(hasTraining ? ['training'] : dimensions).map((text) => ({ text, class: 'names-rows' })),
     ...measures.map(
       (measure) => `${capital(measureName(measure, sweep.metric))}${isPercentage(measure) ? ' (%)' : ''}`,
     ),
     'Seeds',
   ];
-  const row = ({ name, labels, runs, rounds }: SweepEntry): JSX.Element => (
+  const row = ({ name, labels, runs, rounds, is_central }: SweepEntry): JSX.Element => (
     <tr key={name}>
-      {labels.map((label, at) => (
+      {(hasTraining ? [is_central ? 'central' : 'federated'] : labels).map((label, at) => (
         <th scope="row" key={at}>
           <ExternalText>{label}</ExternalText>
         </th>
@@ -200,12 +202,12 @@ export function spreadOf(values: readonly (number | null)[]): Spread | null {
   return { mean, deviation: known.length > 1 ? Math.sqrt(squares / (known.length - 1)) : null };
 }
 
-/** Return the entry with the best mean of the sweep's measure, or null without any result. */
+/** Return the federated entry with the best mean of the sweep's measure, or null without any result. */
 export function bestEntry({ entries, measure }: SweepState): SweepEntry | null {
   const sign = measure === 'loss' ? -1 : 1;
-  const means = entries.map(({ runs }) => {
+  const means = entries.map(({ runs, is_central }) => {
     const spread = spreadOf(runs.map((each) => each[measure]));
-    return spread === null ? -Infinity : sign * spread.mean;
+    return spread === null || is_central ? -Infinity : sign * spread.mean;
   });
   const highest = Math.max(...means);
   return highest === -Infinity ? null : entries[means.indexOf(highest)]!;

@@ -4,7 +4,7 @@ import { useMemo, useState } from 'preact/hooks';
 import { lossCurve } from '../../runs/curves';
 import { type Entry, fullData, idsOf } from '../../runs/entry';
 import { isCounted, type RoundView, type TaskView } from '../../runs/round_view';
-import type { RunView } from '../../runs/run_view';
+import { hasPredictions, measuresOwn, type RunView } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
 import { formatSeconds } from '../../runs/durations';
 import { median, secondsBetween, secondsWaited } from '../../runs/timing';
@@ -132,7 +132,7 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
   const own = update?.metrics.own_examples === true;
   return (
     <dl class="figures">
-      {metricOf(run.playback.view.kind).hasClasses && (
+      {measuresOwn(run.playback.view) && (
         <Figure
           value={isSubmitted && !own ? `${task.mismatched_images} of ${task.images}` : '–'}
           label="misclassified examples"
@@ -189,13 +189,13 @@ function Examples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmit
   const trained = new Set(update === null ? [] : selectExamples(predictions, task.labels, spec.select));
   const classes = manifest!.model.classes;
   const isPlain = run.playback.view.protection === null;
+  const isPredicted = isPlain && hasPredictions(run.playback.view);
   const hasCopies = spec.batch_size === null && exhibit.type === 'images' && spec.augmentations > 0;
   return (
     <Card title="Examples" id="examples">
       <p class="lead">
-        {isPlain
-          ? "Each example shows its label, and below it the model's prediction."
-          : 'These examples are on the server, so no mask protects them.'}{' '}
+        {isPredicted && "Each example shows its label, and below it the model's prediction. "}
+        {!isPlain && 'These examples are on the server, so no mask protects them. '}
         Clients train on {spec.select === 'all' ? 'all labelled examples' : 'the misclassified examples'}
         {hasCopies && ` and on ${spec.augmentations} augmented copies of each`}
         {hasCopies && isPlain && `. Select “trained ×${1 + spec.augmentations}” to see them`}.
@@ -206,7 +206,7 @@ function Examples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmit
         tokenizer={manifest!.files[TOKENIZER] ?? null}
         classes={classes}
         labels={task.labels}
-        predictions={isPlain ? predictions : null}
+        predictions={isPredicted ? predictions : null}
         hasClasses={metricOf(run.playback.view.kind).hasClasses}
       >
         {(at) =>

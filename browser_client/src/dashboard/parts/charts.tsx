@@ -5,11 +5,12 @@
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
-import { roundsNeeded, type RunView } from '../../runs/run_view';
+import { measuresOwn, roundsNeeded, type RunView } from '../../runs/run_view';
 import { duration, formatSeconds } from '../../runs/durations';
-import type { Score } from '../../schemas/generated/events';
+import { DEFAULT_KIND } from '../../schemas/generated/constants';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { capital, toDecimals } from '../format';
-import { metricOf, thingsOf } from '../metric';
+import { criteriaOf, metricBy, thingsOf } from '../metric';
 import { Card, Choice } from './elements';
 import { Head } from './tables';
 import uPlot from 'uplot';
@@ -198,10 +199,11 @@ function yRange(low: number | null, high: number | null): [number, number] {
   return [Math.max(0, low - margin), high + margin];
 }
 
-/** The curves of a run's accuracy and loss, by round or by time. */
+/** The curves of a run's loss and of a chosen criterion, by round or by time. */
 export function Curves({ view }: { view: RunView }): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
-  const metric = metricOf(view.kind);
+  const [criterion, choice] = useCriterion([view]);
+  const metric = metricBy(criterion, view.kind);
   const end = axis === 'round' ? Math.max(1, roundsNeeded(view)) : undefined;
   const chart = (
     name: string,
@@ -226,28 +228,51 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
     );
   };
   const things = thingsOf(view.kind);
-  const heldOut = (valueOf: (score: Score) => number) => modelCurve(view, axis, valueOf);
   return (
-    <Card title={`${capital(metric.name)} and loss`} aside={<AxisChoice axis={axis} onChoose={setAxis} />}>
+    <Card
+      title={`${capital(metric.name)} and loss`}
+      aside={
+        <div class="tools">
+          {choice}
+          <AxisChoice axis={axis} onChoose={setAxis} />
+        </div>
+      }
+    >
       <div class="charts" id="curves">
-        {metric.hasClasses &&
-          view.protection === null &&
+        {criterion === DEFAULT_CRITERION &&
+          measuresOwn(view) &&
           chart(`Accuracy on own ${things}`, 'good', metric.text, ownCurve(view, axis))}
         {chart(
           `${capital(metric.name)} on held-out ${things}`,
           'accent',
           metric.text,
-          heldOut(({ accuracy }) => accuracy),
+          modelCurve(view, axis, criterion),
         )}
-        {chart(
-          `Loss on held-out ${things}`,
-          'second',
-          (value) => toDecimals(value, 2),
-          heldOut(({ loss }) => loss),
-        )}
+        {chart(`Loss on held-out ${things}`, 'second', (value) => toDecimals(value, 2), modelCurve(view, axis, 'loss'))}
       </div>
     </Card>
   );
+}
+
+/**
+ * Return the criterion of curves, and the list to choose it from if there are several. At first it is the `best_by`
+ * that the runs share. The loss is no choice, because it always has a chart.
+ */
+export function useCriterion(views: readonly RunView[]): readonly [string, JSX.Element | null] {
+  const [chosen, setChosen] = useState('');
+  const criteria = criteriaOf(views);
+  const isShared = (each: string): boolean => views.every(({ best_by }) => best_by === each);
+  const criterion = criteria.includes(chosen) ? chosen : (criteria.find(isShared) ?? DEFAULT_CRITERION);
+  const list = (
+    <select aria-label="Metric" value={criterion} onChange={(event) => setChosen(event.currentTarget.value)}>
+      {criteria.map((each) => (
+        <option key={each} value={each}>
+          {capital(metricBy(each, DEFAULT_KIND).name)}
+        </option>
+      ))}
+    </select>
+  );
+  return [criterion, criteria.length > 1 ? list : null];
 }
 
 /** Choose the x axis of curves. */

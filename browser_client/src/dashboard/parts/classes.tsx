@@ -4,6 +4,9 @@
  */
 import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { bestRound, scoredRounds } from '../../runs/best';
+import { leadingClasses, measuredClasses } from '../../runs/class_measures';
+import { measureOf } from '../../runs/criterion';
 import {
   changes,
   type ClassChange,
@@ -14,23 +17,64 @@ import {
   pointsGained,
 } from '../../runs/details';
 import { counted, percent } from '../format';
+import type { OpenRun } from '../model';
+import { ClassMeasures, MAX_CLASSES } from './class_measures';
 import { Card, Choice, ExternalText } from './elements';
 import { Table } from './tables';
 
-/** Maximum number of classes in a table or confusion matrix. More would make it too long. */
-export const MAX_CLASSES = 24;
 /** With more classes than this, this card and the confusion matrix take the whole width instead of half of it. */
 const MAX_HALF_WIDTH = 14;
 const widthFor = (classes: number): string => (classes > MAX_HALF_WIDTH ? 'whole' : '');
 
-export function Classes({ details }: { details: ClassResults }): JSX.Element {
+/** The change of each class's accuracy, or the measures of a chosen round. Those come first where accuracy says little. */
+export function Classes({ run, details }: { run: OpenRun; details: ClassResults }): JSX.Element {
+  const { view } = run.playback;
+  const [chosen, setChosen] = useState<'change' | 'measures' | null>(null);
+  const [round, setRound] = useState<number | null>(null);
+  const classes = measuredClasses(details, 'updated');
+  const needsMeasures = measureOf(view.best_by) !== null || leadingClasses(classes, view).length > 0;
+  const rounds = scoredRounds(view).map((each) => each.round);
+  const shown = chosen ?? (needsMeasures || rounds.length < 2 ? 'measures' : 'change');
+  const number = rounds.find((each) => each === round) ?? rounds.at(-1)!;
+  const best = bestRound(view)?.round;
+  return (
+    <Card
+      title={shown === 'change' ? 'Accuracy by class' : 'Measures by class'}
+      id="classes"
+      class={widthFor(classes.length)}
+      aside={
+        <div class="tools">
+          {shown === 'measures' && (
+            <select aria-label="Round" value={number} onChange={(event) => setRound(Number(event.currentTarget.value))}>
+              {rounds.reverse().map((each) => (
+                <option key={each} value={each}>
+                  {`${each === 0 ? 'Base model' : `Round ${each}`}${each === best ? ', best' : ''}`}
+                </option>
+              ))}
+            </select>
+          )}
+          <Choice
+            label="Table"
+            options={{ change: 'Change', measures: 'Measures' }}
+            chosen={shown}
+            onChoose={setChosen}
+          />
+        </div>
+      }
+    >
+      {shown === 'change' ? <Changes details={details} /> : <ClassMeasures run={run} round={number} />}
+    </Card>
+  );
+}
+
+function Changes({ details }: { details: ClassResults }): JSX.Element {
   const all = changes(details);
   const shown = mostFrequent(all, MAX_CLASSES);
   const better = all.filter((change) => pointsGained(change) > 0);
   const worse = all.filter((change) => pointsGained(change) < 0);
   const baseline = majorityBaseline(all);
   return (
-    <Card title="Accuracy by class" id="classes" class={widthFor(shown.length)}>
+    <>
       <p class="lead">
         {better.length} of {all.length} classes <GotBetter worse={worse.length} />. The ring marks the base model, the
         dot the latest model.
@@ -45,7 +89,7 @@ export function Classes({ details }: { details: ClassResults }): JSX.Element {
       >
         {[...shown].sort((a, b) => pointsGained(b) - pointsGained(a)).map(classRow)}
       </Table>
-    </Card>
+    </>
   );
 }
 

@@ -84,7 +84,6 @@ export const ModelEvaluated = record({
   base_halves: optional(Halves),
   updated_halves: optional(Halves),
   details: Ref,
-  best_by: withDefault(text(), 'accuracy'),
 });
 export type ModelEvaluated = Checked<typeof ModelEvaluated>;
 
@@ -101,7 +100,13 @@ export const RoundPrivacy = record({
 export type RoundPrivacy = Checked<typeof RoundPrivacy>;
 
 /** The aggregator combined the updates of a round into the new global model. */
-export const ModelPublished = record({ run: text(), round: integer(0), model: Ref, privacy: optional(RoundPrivacy) });
+export const ModelPublished = record({
+  run: text(),
+  round: integer(0),
+  model: Ref,
+  updates: integer(0),
+  privacy: optional(RoundPrivacy),
+});
 export type ModelPublished = Checked<typeof ModelPublished>;
 
 /** The aggregator stopped accepting updates for the round. */
@@ -136,6 +141,7 @@ export const RoundPlanned = record({
   carried: withDefault(integer(0), 0),
   quorum: integer(1),
   learning_rate: real,
+  server_state: optional(Ref),
   protection: optional(RoundProtection),
 });
 export type RoundPlanned = Checked<typeof RoundPlanned>;
@@ -163,7 +169,11 @@ export const LabellingSpec = record({ provider: withDefault(text(), 'truth'), er
 export type LabellingSpec = Checked<typeof LabellingSpec>;
 
 /** Settings of the training on a client. */
-export const TrainingSpec = record({ personal: withDefault(list(text()), []), ditto: withDefault(real, 0) });
+export const TrainingSpec = record({
+  personal: withDefault(list(text()), []),
+  ditto: withDefault(real, 0),
+  encoding: withDefault(text(), 'float32'),
+});
 export type TrainingSpec = Checked<typeof TrainingSpec>;
 
 /** When an asynchronous run makes a new model, and how much old updates count. */
@@ -187,10 +197,14 @@ export const RunConfig = record({
   labelling: withDefault(LabellingSpec, { provider: 'truth', error_rate: 0.05 }),
   training: TrainingSpec,
   kind: withDefault(text(), 'image-classification'),
+  strategy: withDefault(text(), 'fedavg'),
   asynchronous: optional(AsynchronousSpec),
   held_back: withDefault(real, 0),
   attack: optional(AttackSpec),
   protection: optional(ProtectionSpec),
+  best_by: withDefault(text(), 'accuracy'),
+  stop_after: optional(integer(1)),
+  stop_at: optional(real),
 });
 export type RunConfig = Checked<typeof RunConfig>;
 

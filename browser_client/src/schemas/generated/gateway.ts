@@ -18,6 +18,9 @@ export const RunLine = record({
   accuracy: optional(real),
   base_accuracy: optional(real),
   best_round: optional(integer(0)),
+  best_by: withDefault(text(), 'accuracy'),
+  further: withDefault(text(), ''),
+  further_value: optional(real),
   is_protected: withDefault(withDefault(flag, false), false),
   helpers: optional(named(optional(SignedStatement))),
   artifacts: optional(Ref),
@@ -27,6 +30,7 @@ export type RunLine = Checked<typeof RunLine>;
 /** A setting in the form. Python calls it `Field`. */
 export const FormField = record({
   name: text(),
+  option: text(),
   label: text(),
   help: text(),
   value: text(),

@@ -1,0 +1,76 @@
+/** A table of precision, recall, F1 and AUC of one model, for each class and as means. */
+import type { ComponentChildren, JSX } from 'preact';
+import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../runs/class_measures';
+import { MEASURES } from '../../runs/criterion';
+import { displayName } from '../../runs/details';
+import { CLASS_MEASURES, FEW, NEXT_TOKEN } from '../../schemas/generated/results';
+import { useDetails } from '../context';
+import { capital, counted, quantity, toDecimals } from '../format';
+import { metricBy, thingsOf } from '../metric';
+import type { OpenRun } from '../model';
+import { Chip, ExternalText } from './elements';
+import { Table, useFirstRows } from './tables';
+
+/** Maximum number of classes in a table or confusion matrix. More would make it too long. */
+export const MAX_CLASSES = 24;
+
+/** The table for the model of an evaluated round. Round 0 is the base model. */
+export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): JSX.Element {
+  const { view } = run.playback;
+  // Every evaluation has the results of the base model.
+  const { value: details, isLoading, problem } = useDetails(run, round || null);
+  const classes = details === null ? [] : measuredClasses(details, round === 0 ? 'base' : 'updated');
+  const leading = leadingClasses(classes, view);
+  const rare = new Set(view.kind === NEXT_TOKEN ? [] : rareClasses(classes));
+  const others = classes.length > MAX_CLASSES ? [...classes].sort((a, b) => b.examples - a.examples) : classes;
+  const [shown, more] = useFirstRows([...new Set([...leading, ...others])], MAX_CLASSES, 'classes');
+  if (details === null) {
+    return <p class="lead">{isLoading ? 'Loading …' : problem || 'The recording has no results by class.'}</p>;
+  }
+  const things = thingsOf(view.kind);
+  const means = meansOf(classes);
+  const measures = MEASURES.filter((measure) => means[measure] !== null);
+  const total = classes.reduce((sum, { examples }) => sum + examples, 0);
+  const fewest = [...leading].sort((a, b) => a.examples - b.examples)[0];
+  const row = (key: number, name: ComponentChildren, examples: number, values: Measures): JSX.Element => (
+    <tr key={key}>
+      <th scope="row">{name}</th>
+      {measures.map((measure) => (
+        <td key={measure}>{metricBy(measure, view.kind).text(values[measure])}</td>
+      ))}
+      <td>{counted(examples)}</td>
+    </tr>
+  );
+  return (
+    <div aria-busy={isLoading}>
+      <Table
+        label="Measures by class"
+        class="measures"
+        head={['Class', ...measures.map((measure) => capital(CLASS_MEASURES[measure])), capital(things)]}
+      >
+        {row(-1, 'Mean', total, means)}
+        {shown.map((each) =>
+          row(
+            each.index,
+            <>
+              <ExternalText>{displayName(each.name)}</ExternalText> {rare.has(each) && <Chip kind="rare">rare</Chip>}
+            </>,
+            each.examples,
+            each,
+          ),
+        )}
+      </Table>
+      {more}
+      <p class="lead">
+        Measured on all held-out {things}. Each class counts the same in the mean.
+        {fewest !== undefined && fewest.examples < FEW && (
+          <>
+            {' '}
+            The figures of <ExternalText>{displayName(fewest.name)}</ExternalText> rest on only{' '}
+            {quantity(fewest.examples, things)}: each is {toDecimals(100 / fewest.examples, 1)} points of recall.
+          </>
+        )}
+      </p>
+    </div>
+  );
+}

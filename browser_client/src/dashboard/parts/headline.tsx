@@ -1,0 +1,144 @@
+/** The figures at the top of a run's page. Where the accuracy says little, they begin with what says more. */
+import type { JSX } from 'preact';
+import { bestRound, isIndependent, resultOf, type ScoredRound, scoredRounds } from '../../runs/best';
+import { leadingClasses, meansOf, type MeasuredClass, measuredClasses, rareClasses } from '../../runs/class_measures';
+import { type ClassMeasure, merit, valueIn } from '../../runs/criterion';
+import type { ClassResults } from '../../runs/details';
+import { formatSeconds } from '../../runs/durations';
+import { measuresOwn, ownAccuracyByRound, type RunView } from '../../runs/run_view';
+import { usualSeconds } from '../../runs/timing';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { counted, NONE, quantity, roundName, roundsText } from '../format';
+import { errorText, type Metric, metricBy, metricOf, thingsOf } from '../metric';
+import { Figure } from './elements';
+
+export function Headline({ view, details }: { view: RunView; details: ClassResults | null }): JSX.Element {
+  const { best_by, kind } = view;
+  const scored = scoredRounds(view);
+  const [base, latest, best] = [scored[0], scored.at(-1), bestRound(view)];
+  const metric = metricOf(kind);
+  const things = thingsOf(kind);
+  const rounds = [...view.rounds.values()];
+  const trained = rounds.reduce((sum, round) => sum + round.trained_images, 0);
+  const usual = usualSeconds(rounds);
+  const own = ownAccuracyByRound(view);
+  const ownRound = own.size === 0 ? undefined : Math.max(...own.keys());
+  const on = (model?: ScoredRound): string =>
+    model && isIndependent(view, model) ? 'the report half' : `held-out ${things}`;
+  const valueOf = (model: ScoredRound | undefined, criterion: string): number | null =>
+    valueIn(model && resultOf(view, model), criterion, best_by);
+  const result = (criterion: string): JSX.Element => (
+    <Change
+      metric={metricBy(criterion, kind)}
+      label={`${metricBy(criterion, kind).name} on ${on(latest)}${ofModel(latest?.round)}`}
+      value={valueOf(latest, criterion)}
+      before={latest === base ? null : valueOf(base, criterion)}
+    />
+  );
+  const ofClasses = details !== null && metric.hasClasses ? classFigures(view, details, latest?.round) : [];
+  const isOrdinary = ofClasses.length === 0 && best_by === DEFAULT_CRITERION && !view.has_stop_rule;
+  const isBestEarlier =
+    best !== null &&
+    (view.has_stop_rule ? best.round !== latest!.round : merit(best.score, best_by) > merit(latest!.score, best_by));
+  const bestFigure = isBestEarlier && (
+    <Figure
+      value={metricBy(best_by, kind).text(valueOf(best, best_by))}
+      label={
+        // On the report half, a later round can have a better value.
+        isIndependent(view, best)
+          ? `${metricBy(best_by, kind).name} on ${on(best)} of the best model: ${roundName(best.round)}`
+          : `best ${metricBy(best_by, kind).name} on ${on(best)}: ${roundName(best.round)}`
+      }
+    />
+  );
+  return (
+    <dl class="figures">
+      {isOrdinary && measuresOwn(view) && (
+        <Change
+          metric={metric}
+          label={`${metric.name} on own ${things}${ofModel(ownRound)}`}
+          value={own.get(ownRound ?? 0)}
+          before={ownRound === 0 ? null : own.get(0)}
+        />
+      )}
+      {best_by !== DEFAULT_CRITERION && result(best_by)}
+      {best_by !== DEFAULT_CRITERION && bestFigure}
+      {ofClasses}
+      {result(DEFAULT_CRITERION)}
+      {!metric.hasClasses && (
+        <Figure value={errorText(latest && resultOf(view, latest).mean_absolute_error)} label="mean absolute error" />
+      )}
+      {best_by === DEFAULT_CRITERION && bestFigure}
+      <Figure value={roundsText(view)} label="rounds completed" />
+      <Figure value={view.users} label="users" />
+      {isOrdinary && view.protection === null && <Figure value={trained} label="training examples processed" />}
+      {ofClasses.length === 0 && (
+        <Figure value={usual === null ? NONE : formatSeconds(usual)} label="median round duration" />
+      )}
+    </dl>
+  );
+}
+
+/** Name the model at the end of a label. */
+const ofModel = (round: number | undefined): string =>
+  round === undefined ? '' : round === 0 ? ' with the base model' : ` after round ${round}`;
+
+/** Maximum number of classes with figures of their own. More would push the other figures out of their row. */
+const MAX_NAMED = 3;
+
+/**
+ * Return the recall of each leading class on all held-out examples, or one mean for many rare classes. A single class
+ * also gets its precision.
+ */
+function classFigures(view: RunView, details: ClassResults, round: number | undefined): JSX.Element[] {
+  const [before, classes] = [measuredClasses(details, 'base'), measuredClasses(details, 'updated')];
+  const things = `held-out ${thingsOf(view.kind)}`;
+  const figure = (name: string, measure: ClassMeasure, of: readonly MeasuredClass[]): JSX.Element => {
+    const indices = new Set(of.map(({ index }) => index));
+    const examples = of.reduce((sum, each) => sum + each.examples, 0);
+    return (
+      <Change
+        key={name}
+        metric={metricBy(measure, view.kind)}
+        label={`${name} on ${measure === 'recall' ? quantity(examples, things) : `all ${things}`}`}
+        value={meansOf(of)[measure]}
+        before={round === 0 ? null : meansOf(before.filter(({ index }) => indices.has(index)))[measure]}
+      />
+    );
+  };
+  const leading = leadingClasses(classes, view);
+  if (leading.length > MAX_NAMED) {
+    const rare = rareClasses(classes);
+    return [figure(`mean recall of ${counted(rare.length)} rare classes`, 'recall', rare)];
+  }
+  const measures: readonly ClassMeasure[] = leading.length === 1 ? ['recall', 'precision'] : ['recall'];
+  return leading.flatMap((each) =>
+    measures.flatMap((measure) => {
+      const criterion = `${measure}:${each.name}`;
+      return criterion === view.best_by ? [] : figure(metricBy(criterion, view.kind).name, measure, [each]);
+    }),
+  );
+}
+
+/** The value of a metric, and its change since an earlier model. */
+export function Change(props: {
+  metric: Metric;
+  label: string;
+  value: number | null | undefined;
+  before: number | null | undefined;
+}): JSX.Element {
+  const { metric, label, value = null, before = null } = props;
+  const change = value === null || before === null ? null : value - before;
+  const isGain = change !== null && (metric.isLessBetter ? change <= 0 : change >= 0);
+  return (
+    <Figure
+      value={
+        <>
+          {metric.text(value)}{' '}
+          {change !== null && <small data-tone={isGain ? 'gain' : 'loss'}>{metric.change(change)}</small>}
+        </>
+      }
+      label={label}
+    />
+  );
+}

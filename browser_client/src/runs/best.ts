@@ -1,0 +1,40 @@
+/** The scores of a run's models, its best round, and its result. Mirrors agents/core/views/best.py. */
+import type { Halves, Score } from '../schemas/generated/events';
+import { merit } from './criterion';
+import type { RunView } from './run_view';
+
+/** An evaluated model. Round 0 is the base model. */
+export interface ScoredRound {
+  readonly round: number;
+  /** The score on all held-out examples. */
+  readonly score: Score;
+  readonly halves: Halves | null;
+}
+
+/** Return the evaluated models in the order of their rounds. */
+export function scoredRounds(view: RunView): ScoredRound[] {
+  return [{ round: 0, score: view.base, halves: view.base_halves }, ...view.rounds.values()]
+    .flatMap(({ round, score, halves }) => (score === null ? [] : [{ round, score, halves }]))
+    .sort((a, b) => a.round - b.round);
+}
+
+/**
+ * Return the round with the best value of `best_by` on the selection half, then the lowest loss and number. If a round
+ * has no halves, all examples decide, and the result has none either. Returns null before the first evaluation.
+ */
+export function bestRound(view: RunView): ScoredRound | null {
+  const scored = scoredRounds(view);
+  const rounds = scored.every(({ halves }) => halves !== null)
+    ? scored
+    : scored.map((each) => ({ ...each, halves: null }));
+  const selection = ({ halves, score }: ScoredRound): Score => halves?.selection ?? score;
+  const order = (a: Score, b: Score): number => merit(b, view.best_by) - merit(a, view.best_by) || a.loss - b.loss;
+  return rounds.sort((a, b) => order(selection(a), selection(b)))[0] ?? null;
+}
+
+/** Return true if the model's result is its score on the report half, because the other half decides on stopping. */
+export const isIndependent = (view: RunView, { halves }: ScoredRound): boolean => view.has_stop_rule && halves !== null;
+
+/** Return the score that counts as a model's result. */
+export const resultOf = (view: RunView, scored: ScoredRound): Score =>
+  isIndependent(view, scored) ? scored.halves!.report : scored.score;

@@ -1,0 +1,58 @@
+/**
+ * Precision, recall, F1 and AUC of each class, and which classes are rare. Mirrors
+ * agents/core/learning/class_measures.py and agents/core/views/classes.py.
+ */
+import { NEXT_TOKEN, RARE, SHOWN_RARE } from '../schemas/generated/results';
+import { type ClassMeasure, classOf, MEASURES } from './criterion';
+import type { ClassResults } from './details';
+
+/** Values from 0 to 1. Earlier versions recorded no AUC. */
+export type Measures = Readonly<Record<ClassMeasure, number | null>>;
+
+export interface MeasuredClass extends Measures {
+  /** The name as the model has it. */
+  readonly name: string;
+  readonly index: number;
+  readonly examples: number;
+}
+
+/** Keeps results, because each drawing needs them and a matrix can have a million cells. */
+const known = new WeakMap<object, readonly MeasuredClass[]>();
+
+/** Return the measures of the classes that have held-out examples, in the model's order. */
+export function measuredClasses(details: ClassResults, model: 'base' | 'updated'): readonly MeasuredClass[] {
+  const { confusion, auc } = details[model];
+  const measure = (name: string, index: number): MeasuredClass[] => {
+    const examples = sum(confusion[index] ?? []);
+    if (examples === 0) return [];
+    const [hits, guesses] = [confusion[index]![index] ?? 0, sum(confusion.map((row) => row[index] ?? 0))];
+    const [precision, recall, f1] = [hits / Math.max(guesses, 1), hits / examples, (2 * hits) / (examples + guesses)];
+    return [{ name, index, examples, precision, recall, f1, auc: auc[index] ?? null }];
+  };
+  if (!known.has(confusion)) known.set(confusion, details.classes.flatMap(measure));
+  return known.get(confusion)!;
+}
+
+const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
+
+/** Return the unweighted mean of each measure over the classes that have it. */
+export function meansOf(classes: readonly Measures[]): Measures {
+  const mean = (values: readonly number[]): number | null => (values.length > 0 ? sum(values) / values.length : null);
+  return Object.fromEntries(MEASURES.map((key) => [key, mean(classes.flatMap((each) => each[key] ?? []))])) as Measures;
+}
+
+/** Return the rare classes, the rarest first. */
+export function rareClasses(classes: readonly MeasuredClass[]): MeasuredClass[] {
+  const total = sum(classes.map(({ examples }) => examples));
+  const rare = classes.filter(({ examples }) => examples * classes.length <= RARE * total);
+  return rare.sort((a, b) => a.examples - b.examples);
+}
+
+/** Return the classes that a summary begins with: that of `best_by`, then the rarest. Most next tokens are rare. */
+export function leadingClasses(
+  classes: readonly MeasuredClass[],
+  { kind, best_by }: { readonly kind: string; readonly best_by: string },
+): readonly MeasuredClass[] {
+  const chosen = classes.filter(({ name }) => name !== '' && name === classOf(best_by));
+  return [...new Set([...chosen, ...(kind === NEXT_TOKEN ? [] : rareClasses(classes))])].slice(0, SHOWN_RARE);
+}
