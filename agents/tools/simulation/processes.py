@@ -39,11 +39,15 @@ class Mailbox:
     def __init__(self, descriptor: int | None = None) -> None:
         self.descriptor = _nameless_file() if descriptor is None else descriptor
 
-    def put(self, value: object) -> None:
-        """Replace the value."""
-        with open(self.descriptor, "wb", closefd=False) as file:
-            file.seek(0)
-            pickle.dump(value, file, pickle.HIGHEST_PROTOCOL)
+    def put(self, value: object) -> str:
+        """Replace the value. Return why there is no room for it and what to do, or else an empty text."""
+        try:
+            with open(self.descriptor, "wb", closefd=False) as file:
+                file.seek(0)
+                pickle.dump(value, file, pickle.HIGHEST_PROTOCOL)
+        except OSError as error:
+            return f"there is no room for the data of a worker ({error.strerror}): use fewer workers, or only one"
+        return ""
 
     def get(self) -> Any:
         """Return the value."""

@@ -354,7 +354,8 @@ class _Workers:
             else:
                 worker.shared, job = job.shared, job._replace(shared=replace(job.shared, states={}))
             mailbox = next(worker.mailboxes)
-            mailbox.put(job)
+            if problem := mailbox.put(job):
+                raise WorkerFailedError(problem)
             worker.held.append((number, mailbox))
             with self._explained(connection):
                 connection.send_bytes(b"")
@@ -365,7 +366,8 @@ class _Workers:
             for connection, worker in self._workers.items():
                 if connection in ready:
                     with self._explained(connection):
-                        connection.recv_bytes()
+                        if problem := connection.recv_bytes():
+                            raise WorkerFailedError(problem.decode())
                     number, mailbox = worker.held.popleft()
                     self._results[number], worker.cpu_seconds = mailbox.get()
                 elif not ready and worker.process.exitcode is not None:
@@ -454,10 +456,10 @@ def _work(
     for mailbox in cycle(mailboxes):
         announced.get()
         result = result_of(mailbox.get())
-        mailbox.put((result, CpuSeconds(learner.arithmetic.seconds, jobs.seconds, time.process_time())))
+        problem = mailbox.put((result, CpuSeconds(learner.arithmetic.seconds, jobs.seconds, time.process_time())))
         del result
         with contextlib.suppress(ConnectionError):
-            connection.send_bytes(b"")
+            connection.send_bytes(problem.encode())
 
 
 def _receive(connection: Connection, announced: queue.SimpleQueue[bytes]) -> None:

@@ -13,7 +13,7 @@ import pytest
 from fedbus.agents.tools.simulation.learner import RoundInputs
 from fedbus.agents.tools.simulation.processes import Mailbox
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch, TimeShares
-from fedbus.agents.tools.simulation.workers import Elastic, shrinking_parts
+from fedbus.agents.tools.simulation.workers import Elastic, WorkerFailedError, shrinking_parts
 
 
 @dataclass
@@ -73,6 +73,20 @@ def test_workers_start_although_few_files_may_be_open():
             assert len(list(crew.train(list(map(Task, "abcdefgh")), inputs(0)))) == 8
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs a device without room")
+@pytest.mark.parametrize("in_worker", [False, True])
+def test_a_mailbox_without_room_ends_the_simulation_with_advice(monkeypatch: pytest.MonkeyPatch, in_worker: bool):
+    parent, put = os.getpid(), Mailbox.put
+
+    def put_without_room(mailbox: Mailbox, value: object) -> str:
+        with open("/dev/full", "wb") as full:
+            return put(Mailbox(full.fileno()) if (os.getpid() != parent) == in_worker else mailbox, value)
+
+    monkeypatch.setattr(Mailbox, "put", put_without_room)
+    with Elastic(PairLearner(), 2) as crew, pytest.raises(WorkerFailedError, match=r"no room .* use fewer workers"):
+        list(crew.train(list(map(Task, "abcdefgh")), inputs(0)))
 
 
 @pytest.mark.parametrize(
