@@ -41,7 +41,7 @@ from fedbus.agents.tools.cli.run_options import (
     successor_of_options,
 )
 from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
-from fedbus.agents.tools.cli.shared_options import Workers
+from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.tools.simulation.devices import FLEETS
 from fedbus.agents.tools.simulation.engine_choice import torch_device
@@ -83,24 +83,9 @@ IncludedObjects = Annotated[
 def simulate_command(
     workers: Workers = None,
     devices: Devices = None,
-    together: Annotated[
-        bool,
-        typer.Option(
-            "--together",
-            help="Train many users in one call. That is faster for small models, but the last digits of the model "
-            "differ from those of a live run.",
-        ),
-    ] = False,
-    engine: Annotated[
-        str | None,
-        typer.Option(
-            "--engine", help="What trains: onnxruntime (default), or torch, which trains many users in one call."
-        ),
-    ] = None,
-    device: Annotated[
-        str | None,
-        typer.Option("--device", help="Processor that trains: cuda, cuda:N, mps or cpu. It implies --engine torch."),
-    ] = None,
+    together: Together = False,
+    engine: Engine = None,
+    device: Device = None,
     no_predictions: Annotated[
         bool,
         typer.Option(
