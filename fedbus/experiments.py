@@ -79,8 +79,9 @@ class Sweep(_Experiment):
         problems: Why runs failed, by their names.
     """
 
-    def __init__(self, results: SweepResults, problems: Mapping[str, str]) -> None:
+    def __init__(self, results: SweepResults, problems: Mapping[str, str], metric: Metrics = None) -> None:
         self._results, planned = results, results.sweep
+        self._results = self._showing(metric)
         scores = [results.finished(entry) for entry in planned.entries]
         self._plotted = of_sweep([each.name for each in planned.dimensions], planned.columns, planned.entries, scores)
         self.digest = results.digest

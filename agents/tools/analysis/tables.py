@@ -23,6 +23,8 @@ from fedbus.bus.process.installation import PackageMissingError, install_command
 TableName = Literal["rounds", "users", "clients", "classes", "user_results"]
 TABLES: tuple[TableName, ...] = ("rounds", "users", "clients", "classes")
 """The tables that follow from the view of a run. ``classes`` has the rounds whose details the view has noted."""
+_FORMULA = ("=", "+", "-", "@", "\t", "\r")
+"""First characters of texts that a spreadsheet would read as a formula."""
 _PROTECTED_ONLY = {
     "epsilon": "epsilon",
     "clip_norm": "clip_norm",
@@ -319,12 +321,25 @@ def as_polars(table: ResultTable) -> Any:
 
 
 def as_csv(table: ResultTable) -> str:
-    """Return the table as CSV with a header. Missing values are empty, and times are UTC in ISO 8601."""
+    """Return the table as CSV with a header. Missing values are empty, and times are UTC in ISO 8601.
+
+    An apostrophe precedes texts that a spreadsheet would read as a formula.
+    """
     text = io.StringIO(newline="")
     writer = csv.writer(text, lineterminator="\n")
-    writer.writerow(table.columns)
-    writer.writerows([cell.isoformat() if isinstance(cell, datetime) else cell for cell in row] for row in table.rows)
+    writer.writerows(map(_csv_cell, row) for row in (table.columns, *table.rows))
     return text.getvalue()
+
+
+def _csv_cell(cell: Any) -> Any:
+    if isinstance(cell, datetime):
+        return cell.isoformat()
+    if isinstance(cell, str) and cell.startswith(_FORMULA):
+        try:
+            float(cell)
+        except ValueError:
+            return f"'{cell}"
+    return cell
 
 
 def _columns(row: type[tuple[Any, ...]]) -> dict[str, type]:

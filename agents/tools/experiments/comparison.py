@@ -27,7 +27,7 @@ from fedbus.agents.tools.experiments.paired import (
 )
 from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, same_evaluation
 from fedbus.agents.tools.experiments.plotted import Method
-from fedbus.agents.tools.experiments.scores import RunScores, size_of, values_of
+from fedbus.agents.tools.experiments.scores import RunScores, comparable, size_of, values_of
 from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
 from fedbus.agents.tools.experiments.sweep_file import label_of, seeds_of
@@ -69,14 +69,20 @@ class Comparison:
         """A, B and the baselines."""
         return self.first, self.second, *self.baselines
 
+    @cached_property
+    def _by_seed(self) -> list[dict[int, RunScores]]:
+        """The finished runs of each side by seed, with scores from the same held-out examples."""
+        known = [side.scores_by_seed(self.scores) for side in self.sides]
+        runs = comparable({(at, seed): run for at, side in enumerate(known) for seed, run in side.items()})
+        return [{seed: runs[at, seed] for seed in side} for at, side in enumerate(known)]
+
     @property
     def methods(self) -> list[Method]:
         """The finished runs of all sides, for a figure."""
         names = [side.name for side in self.sides]
         if names[0] == names[1]:
             names[:2] = f"A: {names[0]}", f"B: {names[1]}"
-        runs = ([*side.scores_by_seed(self.scores).values()] for side in self.sides)
-        return list(map(Method, names, runs))
+        return list(map(Method, names, ([*side.values()] for side in self._by_seed)))
 
     @property
     def earlier_folders(self) -> list[Path]:
@@ -96,7 +102,7 @@ class Comparison:
         Raises:
             RunFileError: the runs have different metrics or numbers of held-out examples.
         """
-        a, b = (side.scores_by_seed(self.scores) for side in (self.first, self.second))
+        a, b, *_ = self._by_seed
         pairs = [Pair(seed, a[seed], b[seed]) for seed in sorted(a.keys() & b.keys())]
         if any((one.task_type, one.held_out) != (other.task_type, other.held_out) for _, one, other in pairs):
             raise RunFileError(_OTHER_EXAMPLES)
@@ -190,7 +196,7 @@ class Comparison:
 
     def central_values(self) -> list[tuple[float | None, ...]]:
         """Return the result of each baseline, for each row of ``values``."""
-        known = [side.scores_by_seed(self.scores) for side in self.baselines]
+        known = self._by_seed[2:]
         return [
             tuple(run.of(self.measure) if (run := by.get(seed)) else None for by in known) for seed, *_ in self.pairs
         ]

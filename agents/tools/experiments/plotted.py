@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -139,10 +140,13 @@ def sweep_folder(file: Path, *, short: bool) -> Path:
 
 def _of_recordings(paths: Sequence[Path]) -> Plotted:
     """Return a method for all recordings whose runs differ only in their seeds. It is named after the first."""
-    groups: dict[str, dict[Path, RunScores]] = {}
-    for path in paths:
+    groups: dict[tuple[str, int], dict[Path, RunScores]] = {}
+    repeats = Counter[tuple[str, int]]()
+    for path in dict.fromkeys(paths):
         scores = read_scores(path)
-        groups.setdefault(scores.method, {})[path] = scores
+        # Runs with the same settings and the same seed differ in something else, such as their data.
+        repeats[scores.method, scores.seed] += 1
+        groups.setdefault((scores.method, repeats[scores.method, scores.seed]), {})[path] = scores
     firsts = [next(iter(group)) for group in groups.values()]
     names = [_ENDING.sub("", path.name) for path in firsts]
     if len(set(names)) < len(names) or "" in names:

@@ -16,15 +16,13 @@ from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
 from fedbus.agents.tools.experiments.measures import BASIC, BEST, COSTS, FINAL, LATE, LOSS, MOMENTS, USERS, Measure
 from fedbus.agents.tools.experiments.planned_run import CENTRAL
-from fedbus.agents.tools.experiments.scores import RunScores, common_metric, spread_of, values_of
+from fedbus.agents.tools.experiments.scores import RunScores, common_metric, comparable, spread_of, values_of
 from fedbus.agents.tools.experiments.shown import for_rare_class, notes_on
 from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry, as_central, in_words, shared_labels
 from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
 from fedbus.data.plots import MAX_COLUMNS
 
 SHARED = "final accuracy, best accuracy and loss are those of the shared model, not of the personal ones"
-FORMULA = ("=", "+", "-", "@", "\t", "\r")
-"""First characters of texts that a spreadsheet would read as a formula."""
 _CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ seeds)"
 _OURS = {
     "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,",
@@ -49,6 +47,9 @@ class SweepResults:
     sweep: Sweep
     scores: Mapping[str, RunScores]
     lead: Measure = FINAL
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "scores", comparable(self.scores))
 
     @cached_property
     def metric(self) -> Metric:
@@ -259,9 +260,9 @@ def write_tables(results: SweepResults, folder: Path) -> list[Path]:
     check_tables(folder)
     table = text_table(results)
     texts = {
-        "results.csv": safe_csv(results.table()),
-        "runs.csv": safe_csv(results.run_table()),
-        "curves.csv": safe_csv(results.curve_table()),
+        "results.csv": as_csv(results.table()),
+        "runs.csv": as_csv(results.run_table()),
+        "curves.csv": as_csv(results.curve_table()),
         "table.md": as_markdown(table),
         "table.tex": as_latex(table),
     }
@@ -269,19 +270,3 @@ def write_tables(results: SweepResults, folder: Path) -> list[Path]:
     for name, text in texts.items():
         write_atomically(folder / name, text.encode())
     return [folder / name for name in texts]
-
-
-def safe_csv(table: ResultTable) -> str:
-    """Return the table as CSV. An apostrophe precedes texts that a spreadsheet would read as a formula."""
-    rows = [tuple(_text(cell) for cell in row) for row in table.rows]
-    return as_csv(ResultTable({_text(name): kind for name, kind in table.columns.items()}, rows))
-
-
-def _text(cell: Any) -> Any:
-    if not (isinstance(cell, str) and cell.startswith(FORMULA)):
-        return cell
-    try:
-        float(cell)
-    except ValueError:
-        return f"'{cell}"
-    return cell

@@ -72,6 +72,7 @@ class RunScores:
         curves: the scores on all held-out examples.
         best_round: the round that the run's criterion has chosen.
         reported: the scores on the half that does not choose a round. Of single classes, it has only the criterion.
+        stopping: the criterion on the half that chooses a round, if the run stops at a target.
         costs: the rounds, megabytes and seconds until each model. A central run has no seconds.
         classes: the number of held-out examples of each class.
         users: the mean accuracy of the users on their held-back examples, if it was measured. Each user counts with the
@@ -80,8 +81,9 @@ class RunScores:
             the held-out examples, weighted by each user's classes.
         has_personal: whether the run trained personal models. The other scores are those of the shared model.
         size: the numbers of users, of examples of each, and of planned rounds.
+        has_stop_rule: whether the run can stop early, or is compared with one that can (``comparable``).
         is_virtual: whether the seconds are those of simulated devices.
-        method: a text that runs share if they differ only in their seeds.
+        method: a text that runs share if their settings differ only in the seed.
         recording: the file that the scores are from.
     """
 
@@ -104,6 +106,7 @@ class RunScores:
     is_virtual: bool = False
     method: str = ""
     recording: Path = field(default=Path(), compare=False)
+    stopping: Mapping[Criterion, Curve] = field(default_factory=dict, compare=False)
 
     @property
     def metric(self) -> Metric:
@@ -141,9 +144,11 @@ class RunScores:
             if measure.target is None:
                 values = self.costs[measure.kind][-1:]
             else:
-                reached = curve >= measure.target if measure.criterion.is_more_better else curve <= measure.target
+                # A run that stops at a target may end before it reaches that on all examples.
+                gap = np.round(self.stopping.get(measure.criterion, curve) - measure.target, 12)
+                reached = gap >= 0 if measure.criterion.is_more_better else gap <= 0
                 # An untrained model can reach a target by chance, such as a high recall by predicting only one class.
-                reached[0] = False
+                reached[0] &= self.rounds == 0
                 values = self.costs[measure.kind][reached][:1] if reached.any() else np.array([math.inf])
         else:
             curve = self.reported.get(measure.criterion, curve) if self._is_chosen(measure) else curve
@@ -151,6 +156,21 @@ class RunScores:
             values = {"final": curve[-1:], "best": curve[[self.best_round]], "late": late}[measure.kind]
         known = values[~np.isnan(values)].tolist()
         return statistics.fmean(known) if known else None
+
+
+def comparable(runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
+    """Return the runs so that all take a score from the same held-out examples.
+
+    The report half is easier or harder than all examples, by about the same amount with every seed. A comparison would
+    take that for a difference between the methods.
+    """
+    has_stop_rule = any(run.has_stop_rule for run in runs.values())
+    halves = [set(run.reported) for run in runs.values() if run.reported]
+    shared = set.intersection(*halves) if halves else set()
+    return {
+        key: replace(run, has_stop_rule=has_stop_rule, reported={c: run.reported[c] for c in shared & {*run.reported}})
+        for key, run in runs.items()
+    }
 
 
 def size_of(config: RunConfig) -> tuple[int, int, int]:
@@ -224,6 +244,8 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         else {"rounds": at, "megabytes": total.megabytes, "seconds": total.seconds}
         for at, total in cost.totals.items()
     }
+    selection = curves({each.round: each.halves.selection for each in rounds if each.halves and config.stop_at})
+    devices = started.simulated.devices if started.simulated else ""
     return RunScores(
         seed=config.seed,
         task_type=config.kind,
@@ -241,13 +263,15 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         has_stop_rule=config.has_stop_rule,
         is_central=is_central,
         is_virtual=cost.is_virtual,
-        method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256}",
+        method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256} {devices}",
+        stopping={each: curve for each, curve in selection.items() if each == config.criterion},
     )
 
 
 def _by_class(details: EvaluationDetails) -> dict[Criterion, float | None]:
+    """Return the measures of each class, and their means, which the events of earlier versions lack."""
     measures = details.updated.measures
-    return {
+    return {Criterion(measure): mean for measure, mean in measures.means().items()} | {
         Criterion(measure, name): value
         for measure in CLASS_MEASURES
         for name, value in zip(details.classes, getattr(measures, measure), strict=False)

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 
 from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.views.best import REPORT_HALF
 from fedbus.agents.core.views.classes import rare_classes
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.measures import FINAL, USERS, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.scores import MAX_CLASSES, RunScores, common_metric
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.task_type_names import REGRESSION
+from fedbus.artifacts.task_type_names import NEXT_TOKEN, REGRESSION
 
 AnyRun = PlannedRun | RunScores
 
@@ -71,8 +72,11 @@ def _measures_users(run: AnyRun) -> bool:
 
 
 def for_rare_class(runs: Collection[RunScores]) -> list[Measure]:
-    """Return the measures that a default table adds for the rarest class, if one is rare. Accuracy hides it."""
-    classes = next((run.classes for run in runs), {})
+    """Return the measures that a default table adds for the rarest class, if one is rare. Accuracy hides it.
+
+    A model that predicts tokens gets none, because most tokens are rare.
+    """
+    classes = next((run.classes for run in runs if run.task_type != NEXT_TOKEN), {})
     rarest = [[*classes][at] for at in rare_classes([*classes.values()])[:1]]
     measures = [
         Measure("final", Criterion(measure, name)) for name in rarest for measure in ("recall", "precision", "auc")
@@ -84,10 +88,12 @@ def notes_on(measures: Sequence[Measure], runs: Collection[RunScores]) -> list[s
     """Return what a reader has to know about these measures of these runs, as parts of a caption."""
     metric, notes = common_metric(runs), []
     if any(run.has_stop_rule and run.reported for run in runs) and any(m.kind in ("final", "late") for m in measures):
-        notes.append("runs with a stop rule are measured on the half of the held-out examples that did not stop them")
+        notes.append(f"because of a stop rule, the last rounds of all runs are measured on {REPORT_HALF}")
     halved = [run for run in runs if run.reported]
     if biased := [each.name(metric) for each in measures if not all(run.is_independent(each) for run in halved)]:
         notes.append(f"{', '.join(biased)}: on all held-out examples, half of which chose the round")
+    if any(each.target is not None and each.criterion in run.stopping for each in measures for run in runs):
+        notes.append("runs with stop_at reach a target on the half of the held-out examples that stops them")
     if any(measure.kind == "seconds" for measure in measures):
         notes.append(seconds_note(runs))
     return notes

@@ -14,7 +14,7 @@ from fedbus.agents.tools.experiments.execution import ExperimentProgress
 from fedbus.agents.tools.experiments.measures import BASIC, FINAL, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import common_metric
+from fedbus.agents.tools.experiments.scores import RunScores, common_metric, comparable
 from fedbus.agents.tools.experiments.sweep_file import Sweep
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
@@ -93,12 +93,13 @@ class StateWriter:
             return
         self._written = now
         sweep, metric = self._sweep, common_metric(progress.scores.values())
+        scores = comparable(progress.scores)
         entries = (
             EntryState(
                 name=entry.name,
                 labels=entry.labels,
                 rounds=entry.runs[0].config.rounds,
-                runs=tuple(_run_state(run, progress, self._recordings) for run in entry.runs),
+                runs=tuple(_run_state(run, scores.get(run.digest), progress, self._recordings) for run in entry.runs),
                 is_central=entry.is_central,
                 baseline=entry.baseline,
             )
@@ -137,9 +138,11 @@ def read_state(folder: Path) -> SweepState:
         ) from None
 
 
-def _run_state(run: PlannedRun, progress: ExperimentProgress, recordings: RunRecordings) -> RunState:
+def _run_state(
+    run: PlannedRun, scores: RunScores | None, progress: ExperimentProgress, recordings: RunRecordings
+) -> RunState:
     seed = run.config.seed
-    if scores := progress.scores.get(run.digest):
+    if scores:
         recording = f"{recordings.folder.name}/{path.name}" if (path := recordings.find(run)) else ""
         measured: dict[str, Any] = {name: scores.of(measure) for name, measure in BASIC.items()}
         return RunState(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.tools.experiments.figure import MAX_CURVES, as_bytes, draw
 from fedbus.agents.tools.experiments.plotted import Method, PlotError, Plotted, of_sweep, read_plotted
 from fedbus.agents.tools.experiments.scores import RunScores
+from tests.conftest import SMALL_RUN
 from tests.unit.agents.tools.experiments.made_up import results, scores
 
 
@@ -98,3 +100,8 @@ def test_a_sweep_has_to_be_simulated_first(tmp_path: Path):
     with pytest.raises(PlotError, match="has no results") as caught:
         read_plotted([tmp_path / "never-run.toml"])
     assert "run fedbus sweep" in caught.value.hint
+
+
+def test_recordings_with_the_same_seed_are_not_averaged(tmp_path: Path):
+    paths = [Path(shutil.copy(SMALL_RUN, tmp_path / f"{name}.jsonl.gz")) for name in "ab"]
+    assert [(each.name, len(each.runs)) for each in read_plotted(paths).panels[""]] == [("a", 1), ("b", 1)]

@@ -8,6 +8,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+import fedbus
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.metric import ACCURACY
 from fedbus.agents.runtime.run_control.run_file import RunFileError
@@ -15,9 +16,11 @@ from fedbus.agents.tools.analysis.tables import as_frame
 from fedbus.agents.tools.experiments.comparison import Comparison
 from fedbus.agents.tools.experiments.measures import Measure
 from fedbus.agents.tools.experiments.results import SweepResults, text_table
-from fedbus.agents.tools.experiments.scores import RunScores
-from fedbus.agents.tools.experiments.shown import choose_measure, notes_on
+from fedbus.agents.tools.experiments.scores import RunScores, read_scores
+from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on
 from fedbus.agents.tools.experiments.sides import Side
+from fedbus.artifacts.task_type_names import NEXT_TOKEN
+from tests.conftest import SMALL_RUN
 from tests.unit.agents.tools.experiments.made_up import results, scores
 
 
@@ -89,6 +92,35 @@ def test_a_run_with_a_stop_rule_reports_the_half_that_did_not_stop_it():
     stopped = replace(run, has_stop_rule=True)
     assert (run.final, stopped.final) == (0.7, 0.65)
     assert notes_on([Measure.parse("final"), Measure.parse("loss")], [stopped])[1].startswith("final loss: on all")
+
+
+def test_methods_are_compared_on_the_same_examples():
+    fraud, half, whole = Criterion("f1", "fraud"), np.full(4, 0.6), np.full(4, 0.7)
+    plain = replace(scores(0.7), curves={Criterion(): whole, fraud: whole}, reported={Criterion(): half})
+    stopped = replace(plain, has_stop_rule=True, reported={Criterion(): half, fraud: half})
+    sides = Side("a", finished={0: stopped}), Side("b", finished={0: plain})
+    assert Comparison(*sides).values() == [(0, 0.6, 0.6, 0)]
+    assert Comparison(*sides, Measure("best", fraud)).values() == [(0, 0.7, 0.7, 0)]
+    sweep = results([None, None], grid={"stop_after": [3, 0]}, metric="final").sweep
+    both = {run.digest: each for run, each in zip(sweep.runs, (stopped, plain), strict=True)}
+    assert [row[1] for row in text_table(SweepResults(sweep, both)).rows] == ["60.0", "60.0"]
+
+
+def test_a_run_that_stopped_at_a_target_has_reached_it():
+    until, stopped = Measure.parse("rounds-until-0.8"), {Criterion(): np.array([0.9, 0.5, 0.7, 0.8])}
+    assert scores(0.7).of(until) == math.inf
+    assert replace(scores(0.7), stopping=stopped).of(until) == 3
+
+
+def test_rare_tokens_stay_out_of_a_default_table():
+    run = scores(0.98)
+    rare = replace(run, curves={Criterion("recall", "q"): np.zeros(4)}, classes={"e": 98, "q": 2})
+    assert for_rare_class([rare])
+    assert not for_rare_class([replace(rare, task_type=NEXT_TOKEN)])
+
+
+def test_an_old_recording_has_the_means_of_its_report():
+    assert read_scores(SMALL_RUN).of(Measure.parse("f1")) == fedbus.load_recording(SMALL_RUN).report().final.f1
 
 
 def test_a_default_table_leads_with_a_rare_class():

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.tools.analysis.tables import ResultTable, as_frame, as_pandas, as_polars
+from fedbus.agents.tools.analysis.tables import ResultTable, as_csv, as_frame, as_pandas, as_polars
 from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
 from fedbus.agents.tools.experiments.measures import LATE, USERS
-from fedbus.agents.tools.experiments.results import SweepResults, safe_csv, text_table, write_tables
+from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_tables
 from fedbus.agents.tools.experiments.scores import scores_of, spread_of
 from fedbus.bus.process.files import HEAD_BYTES, OutputTakenError
 from fedbus.bus.schemas.envelope import Stored
@@ -97,7 +97,7 @@ def test_texts_stay_text_in_every_format():
     )
     assert row == expected
     assert as_markdown(table).splitlines()[2].startswith(r"| =1+1 50% a\_b \| \<b\> \\x{} \$y\$ |")
-    rows = list(csv.reader(io.StringIO(safe_csv(made.table()))))
+    rows = list(csv.reader(io.StringIO(as_csv(made.table()))))
     assert rows[1][0] == f"'{name}"
 
 
@@ -109,7 +109,7 @@ def test_a_row_in_latex_does_not_begin_with_an_option_of_the_previous_one():
 
 def test_negative_numbers_in_csv_are_no_formulas():
     made = results([0.5], runs=[{"name": "-0.5"}])
-    assert safe_csv(made.table()).splitlines()[1].startswith("-0.5,")
+    assert as_csv(made.table()).splitlines()[1].startswith("-0.5,")
 
 
 def test_the_digest_of_a_table_depends_on_every_model():
