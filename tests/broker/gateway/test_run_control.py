@@ -80,6 +80,7 @@ async def test_a_form_starts_a_run_and_its_first_round(gateway: Gateway, page: h
     # It can start with the newest model of the other run.
     choice = like[0]
     assert (choice["name"], choice["value"]) == ("begins_with", "its base model")
+    assert choice["help"].endswith("The best is chosen by accuracy.")
     model = await gateway.bus.objects.put(b"better")
     await gateway.bus.publish(published(1).model_copy(update={"run": "new", "model": model}))
     further = {"like": "new", "settings": {choice["name"]: "its newest model"}}

@@ -97,3 +97,12 @@ def test_the_list_of_runs_agrees_although_it_keeps_few_scores(last_has_halves: b
     found = line["best_round"], line["best_accuracy"], line["best_is_independent"]
     assert found == ((1, 0.6, True) if last_has_halves else (2, 0.8, False))
     assert best_json(RunView.of(stream.events).best).items() <= line.items()
+
+
+def test_the_list_of_runs_names_the_criterion_and_its_value() -> None:
+    stream, listed = Stream(), Runs()
+    listed.fold(stream.add(run_started(config(rounds=3).model_copy(update={"best_by": "f1:fraud"}))))
+    score = Score(accuracy=0.25, loss=1, of_class=0.75)
+    listed.fold(stream.add(evaluated(1, 0.25).model_copy(update={"best_by": "f1:fraud", "updated": score})))
+    (line,) = listed.as_json()
+    assert [line[key] for key in ("best_round", "best_by", "further", "further_value")] == [1, *["f1:fraud"] * 2, 0.75]
