@@ -44,6 +44,10 @@ def _simulated(workload: Workload, folder: Path, out: Path) -> list[str]:
     return [sys.executable, "-m", "benchmarks.peers.simulated", str(folder), str(out / ROUNDS)]
 
 
+def _with_torch(workload: Workload, folder: Path, out: Path) -> list[str]:
+    return [*_simulated(workload, folder, out), "torch"]
+
+
 def _peer(name: str, module: str) -> Command:
     def command(workload: Workload, folder: Path, out: Path) -> list[str]:
         return [python_of(name), "-m", f"benchmarks.peers.{name}.{module}", str(folder), str(out / ROUNDS)]
@@ -54,6 +58,7 @@ def _peer(name: str, module: str) -> Command:
 CONTESTANTS: dict[str, Command] = {
     OURS: _ours,
     SIMULATED: _simulated,
+    "simulate-torch": _with_torch,
     "flower": _peer("flower", "simulation"),
     "flower-deployed": _peer("flower", "deployment"),
     "pfl": _peer("pfl", "simulation"),

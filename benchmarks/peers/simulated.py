@@ -1,6 +1,6 @@
 """Run a workload with ``fedbus.simulate`` and time its rounds: ``python -m benchmarks.peers.simulated TASK OUT``.
 
-TASK is the workload's folder, and OUT the JSON file for the results.
+TASK is the workload's folder, and OUT the JSON file for the results. The name of an engine can follow.
 """
 
 from __future__ import annotations
@@ -23,12 +23,13 @@ def unchanged(parameters: Vector, task: UserTask) -> Vector:
 
 def main() -> None:
     """Run the workload and write its rounds."""
-    folder, out = map(Path, sys.argv[1:])
+    folder, out = map(Path, sys.argv[1:3])
     settings = json.loads((folder / SETTINGS).read_text())
     plan = Plan.model_validate_json((folder / "plan.json").read_text())
     train = unchanged if plan.trains == "nothing" else None
+    engine = sys.argv[3] if len(sys.argv) > 3 and train is None else None
     # The other frameworks also predict a user's images only to find the misclassified ones.
-    run = fedbus.simulate(settings, together=True, predictions=False, train=train)
+    run = fedbus.simulate(settings, together=True, predictions=False, train=train, engine=engine)
     rounds = rounds_of((event.time, event.data) for event in run.events())
     rounds.arithmetic = run.time_shares.arithmetic
     out.write_text(rounds.model_dump_json())
