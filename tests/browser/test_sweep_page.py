@@ -26,7 +26,8 @@ def write_state(folder: Path, *runs: RunState, is_over: bool) -> None:
         dimensions=("run", "partition"),
         rows=("run", "partition"),
         columns=(),
-        entries=(EntryState(name="A, IID", labels=("A", "IID"), rounds=2, runs=runs),),
+        entries=(EntryState(name="A, IID", labels=("A", "IID"), rounds=2, runs=runs, cells=("80.0 ± 0.0",)),),
+        headings=("users' accuracy (%)",),
     )
     (folder / STATE).write_text(state.model_dump_json())
 
@@ -83,7 +84,7 @@ async def test_an_open_page_gets_the_last_state_and_says_how_to_see_the_results_
     await expect(progress).to_have_text("2 of 4 runs done, 1 failed")
     await expect(page.locator("#failures")).to_have_text("1 run failed: the disk is full")
     await expect(page.locator("#results")).to_contain_text("2: not finished")
-    await expect(page.locator("#progress")).to_contain_text("Best users' accuracy: A, IID")
+    await expect(page.locator("#results thead")).to_contain_text("Users' accuracy (%)")
     await expect(page.locator("#results td").first).to_have_text("80.0\u00a0±\u00a00.0")
     await expect(page.locator("#ended code")).to_have_text(f"fedbus report '{folder}'/runs/{RUN}.jsonl.gz")
     await page.get_by_role("button", name="Open the run with seed 1").click()

@@ -1,4 +1,4 @@
-"""Cases of small rules that the dashboard repeats: texts of numbers, spreads over seeds, and what clients train on."""
+"""Cases of small rules that the dashboard repeats: texts of numbers, measures by class, and what clients train on."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.classes import rare_classes
 from fedbus.agents.core.views.metric import error_text, metric_by, metric_of
 from fedbus.agents.core.views.pace import about
-from fedbus.agents.tools.experiments.scores import spread_of
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from tests.builders import config
 
@@ -35,7 +34,6 @@ def page_rule_cases() -> dict[str, list[Any]]:
             [kind, value, [metric_of(kind).name, metric_of(kind).text(value), noun_for_examples(kind)]]
             for kind, value in product(KINDS, (0.742, 0.5, 1))
         ],
-        "spreads": [[values, spread_of(values)] for values in ([], [0.5], [0.25, 0.5, 0.75])],
         "steps": [_steps(kind, select) for kind, select in product(KINDS[:2], (None, "mismatched", "all"))],
     }
 

@@ -187,11 +187,11 @@ def text_table(results: SweepResults) -> TextTable:
         caption.append(SHARED)
     caption += notes_on(measures, finished)
     if not sweep.columns:
-        cells = [[*row, *(_cell(results, entry, each) for each in measures)] for row, (entry,) in rows]
+        cells = [[*row, *(cell_text(results, entry, each) for each in measures)] for row, (entry,) in rows]
         return TextTable("; ".join(caption), labels + headings, cells, len(labels))
     is_stacked = len(measures) > 1
     cells = [
-        [*["" if at else heading] * is_stacked, *row, *(_cell(results, entry, measure) for entry in entries)]
+        [*["" if at else heading] * is_stacked, *row, *(cell_text(results, entry, measure) for entry in entries)]
         for heading, measure in zip(headings, measures, strict=True)
         for at, (row, entries) in enumerate(rows)
     ]
@@ -224,7 +224,7 @@ def _rows(sweep: Sweep) -> list[tuple[tuple[str, ...], list[SweepEntry]]]:
     return [*rows.items(), *central]
 
 
-def _cell(results: SweepResults, entry: SweepEntry, measure: Measure) -> str:
+def cell_text(results: SweepResults, entry: SweepEntry, measure: Measure) -> str:
     """Format a result, such as "76.4 ± 0.5", and say so if some of its seeds are missing or missed the target."""
     if (spread := spread_of(values := values_of(results.finished(entry), measure))) is None:
         return NONE

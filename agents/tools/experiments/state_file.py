@@ -14,7 +14,9 @@ from fedbus.agents.tools.experiments.execution import ExperimentProgress
 from fedbus.agents.tools.experiments.measures import BASIC, FINAL, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import RunScores, common_metric, comparable
+from fedbus.agents.tools.experiments.results import SweepResults, cell_text
+from fedbus.agents.tools.experiments.scores import RunScores
+from fedbus.agents.tools.experiments.shown import notes_on
 from fedbus.agents.tools.experiments.sweep_file import Sweep
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
@@ -51,6 +53,7 @@ class EntryState(Frozen):
     runs: tuple[RunState, ...]
     is_central: bool = Field(default=False, description="whether it is the central baseline of other entries")
     baseline: int | None = Field(default=None, description="position of the entry with its central baseline")
+    cells: tuple[str, ...] = Field(default=(), description="its result for each of the headings, such as 76.4 ± 0.5")
 
 
 class SweepState(Frozen):
@@ -59,6 +62,8 @@ class SweepState(Frozen):
     Attributes:
         metric: name of the score, such as "accuracy".
         measure: the score that decides which settings are the best.
+        headings, notes: the measures of the sweep's table, and what a reader has to know about them.
+        best: a text with the best settings and their result. It is empty without any.
         remaining_s: estimated seconds until the end.
     """
 
@@ -73,6 +78,9 @@ class SweepState(Frozen):
     rows: tuple[str, ...]
     columns: tuple[str, ...]
     entries: tuple[EntryState, ...]
+    headings: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    best: str = ""
 
 
 class StateWriter:
@@ -80,6 +88,7 @@ class StateWriter:
 
     def __init__(self, folder: Path, sweep: Sweep, recordings: RunRecordings, measure: Measure = FINAL) -> None:
         self._folder, self._sweep, self._recordings = folder, sweep, recordings
+        self._lead = measure
         self._measure: Any = next((name for name, basic in BASIC.items() if basic == measure), "final")
         self._began = time.monotonic()
         self._written = -math.inf
@@ -92,8 +101,8 @@ class StateWriter:
         if now - self._written < WRITE_S and not is_over:
             return
         self._written = now
-        sweep, metric = self._sweep, common_metric(progress.scores.values())
-        scores = comparable(progress.scores)
+        results = SweepResults(self._sweep, progress.scores, self._lead)
+        sweep, metric, scores = self._sweep, results.metric, results.scores
         entries = (
             EntryState(
                 name=entry.name,
@@ -102,6 +111,7 @@ class StateWriter:
                 runs=tuple(_run_state(run, scores.get(run.digest), progress, self._recordings) for run in entry.runs),
                 is_central=entry.is_central,
                 baseline=entry.baseline,
+                cells=tuple(cell_text(results, entry, each) for each in results.shown),
             )
             for entry in sweep.entries
         )
@@ -116,6 +126,9 @@ class StateWriter:
             rows=sweep.rows,
             columns=sweep.columns,
             entries=tuple(entries),
+            headings=tuple(each.heading(metric) for each in results.shown),
+            notes=tuple(notes_on(results.shown, scores.values())),
+            best=results.best_so_far().partition(": ")[2],
         )
         write_atomically(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)
 

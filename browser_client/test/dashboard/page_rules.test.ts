@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import { errorText, metricBy, metricOf, thingsOf } from '../../src/dashboard/metric';
-import { spreadOf } from '../../src/dashboard/pages/sweep';
 import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../src/runs/class_measures';
 import { MEASURES } from '../../src/runs/criterion';
 import { parseDetails } from '../../src/runs/details';
@@ -15,7 +14,6 @@ const cases = vectors<{
   criteria: [string, string][];
   errors: [number, string][];
   metrics: [string, number, string[]][];
-  spreads: [number[], [number, number | null] | null][];
   steps: { config: unknown; select: string; copies: number }[];
 }>('page_rules');
 
@@ -54,10 +52,6 @@ test.each(cases.errors)('the mean error %d is written as in Python', (error, tex
 
 test.each(cases.metrics)('the task type %s shows the score %d as in Python', (kind, value, texts) => {
   expect([metricOf(kind).name, metricOf(kind).text(value), thingsOf(kind)]).toEqual(texts);
-});
-
-test.each(cases.spreads)('the spread of %j is the same as in Python', (values, spread) => {
-  expect(spreadOf(values)).toEqual(spread && { mean: spread[0], deviation: spread[1] });
 });
 
 test.each(cases.steps)('clients train on the same examples as in Python: $config', ({ config, select, copies }) => {

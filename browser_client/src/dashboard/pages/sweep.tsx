@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { duration } from '../../runs/durations';
 import type { SweepEntry, SweepRun, SweepState } from '../../schemas/generated/results';
 import { useModel } from '../context';
-import { capital, NONE, quantity } from '../format';
+import { asSentence, capital, quantity } from '../format';
 import { Banner, Bar, Card, Chip, ExternalText, Heading } from '../parts/elements';
 import { Table } from '../parts/tables';
 import { openSweptRun } from '../served_sweep';
@@ -55,7 +55,6 @@ function Progress({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean })
   const runs = sweep.entries.flatMap((entry) => entry.runs);
   const count = (state: SweepRun['state']): number => runs.filter((run) => run.state === state).length;
   const failed = count('failed');
-  const best = bestEntry(sweep);
   return (
     <Card title="Progress" id="progress">
       <Bar label="rounds done" share={shareDone(sweep)} />
@@ -67,10 +66,9 @@ function Progress({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean })
         )}
       </p>
       {failed > 0 && <Failures runs={runs} />}
-      {best !== null && best.name !== '' && (
+      {sweep.best !== '' && sweep.entries.length > 1 && (
         <p>
-          Best {measureName(sweep.measure, sweep.metric)}
-          {!hasEnded && !sweep.is_over && ' so far'}: <ExternalText>{best.name}</ExternalText>
+          Best{!hasEnded && !sweep.is_over && ' so far'}: <ExternalText>{sweep.best}</ExternalText>
         </p>
       )}
     </Card>
@@ -94,26 +92,22 @@ function Failures({ runs }: { runs: readonly SweepRun[] }): JSX.Element {
 
 function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }): JSX.Element {
   const { entries, dimensions } = sweep;
-  const measures = shownMeasures(sweep);
-  const isPercentage = (measure: Measure): boolean => measure !== 'loss' && sweep.is_percentage;
   // Without settings that vary, only a column of its own can name the central baseline.
   const hasTraining = dimensions.length === 0 && entries.some(({ is_central }) => is_central);
   const head = [
     ...(hasTraining ? ['training'] : dimensions).map((text) => ({ text, class: 'names-rows' })),
-    ...measures.map(
-      (measure) => `${capital(measureName(measure, sweep.metric))}${isPercentage(measure) ? ' (%)' : ''}`,
-    ),
+    ...sweep.headings.map(capital),
     'Seeds',
   ];
-  const row = ({ name, labels, runs, rounds, is_central }: SweepEntry): JSX.Element => (
+  const row = ({ name, labels, cells, runs, rounds, is_central }: SweepEntry): JSX.Element => (
     <tr key={name}>
       {(hasTraining ? [is_central ? 'central' : 'federated'] : labels).map((label, at) => (
         <th scope="row" key={at}>
           <ExternalText>{label}</ExternalText>
         </th>
       ))}
-      {measures.map((measure) => (
-        <td key={measure}>{spreadText(spreadOf(runs.map((run) => run[measure])), isPercentage(measure))}</td>
+      {cells.map((cell, at) => (
+        <td key={at}>{cell.replace(' ± ', '\u00a0±\u00a0')}</td>
       ))}
       <td>
         {runs.map((run) => (
@@ -130,7 +124,8 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
         {entries.slice(0, MAX_ROWS).map(row)}
       </Table>
       <p class="lead">
-        Mean ± standard deviation over the finished seeds.{!hasEnded && ' A seed opens its run.'}
+        Mean ± standard deviation over the finished seeds.{sweep.notes.map((note) => ` ${asSentence(note)}`)}
+        {!hasEnded && ' A seed opens its run.'}
         {entries.length > MAX_ROWS && ` The first ${MAX_ROWS} of ${entries.length} rows.`}
       </p>
     </Card>
@@ -175,60 +170,6 @@ function Seed({ run, rounds, isOver }: { run: SweepRun; rounds: number; isOver: 
       {problem !== '' && <span role="alert"> {problem}</span>}
     </>
   );
-}
-
-/** Format a result, such as "76.4 ± 0.5". Accuracies are in percent. */
-function spreadText(spread: Spread | null, isPercentage: boolean): string {
-  if (spread === null) return NONE;
-  const number = (value: number): string => (isPercentage ? (100 * value).toFixed(1) : value.toFixed(3));
-  const { mean, deviation } = spread;
-  return deviation === null ? number(mean) : `${number(mean)}\u00a0±\u00a0${number(deviation)}`;
-}
-
-export type Measure = SweepState['measure'];
-
-/** Mean and sample standard deviation. A single value has no deviation. */
-export interface Spread {
-  readonly mean: number;
-  readonly deviation: number | null;
-}
-
-/** Return mean and deviation of the known values, or null without any. */
-export function spreadOf(values: readonly (number | null)[]): Spread | null {
-  const known = values.filter((value) => value !== null);
-  if (known.length === 0) return null;
-  const mean = known.reduce((sum, value) => sum + value, 0) / known.length;
-  const squares = known.reduce((sum, value) => sum + (value - mean) ** 2, 0);
-  return { mean, deviation: known.length > 1 ? Math.sqrt(squares / (known.length - 1)) : null };
-}
-
-/** Return the federated entry with the best mean of the sweep's measure, or null without any result. */
-export function bestEntry({ entries, measure }: SweepState): SweepEntry | null {
-  const sign = measure === 'loss' ? -1 : 1;
-  const means = entries.map(({ runs, is_central }) => {
-    const spread = spreadOf(runs.map((each) => each[measure]));
-    return spread === null || is_central ? -Infinity : sign * spread.mean;
-  });
-  const highest = Math.max(...means);
-  return highest === -Infinity ? null : entries[means.indexOf(highest)]!;
-}
-
-/** Return the measures to show: always three, and the others if they are known or chosen. */
-export function shownMeasures({ entries, measure }: SweepState): readonly Measure[] {
-  const hasUsers = entries.some(({ runs }) => runs.some(({ users }) => users !== null));
-  return [
-    ...(hasUsers ? (['users'] as const) : []),
-    'final',
-    'best',
-    'loss',
-    ...(measure === 'late' ? (['late'] as const) : []),
-  ];
-}
-
-/** Return the name of a measure, such as "best accuracy". */
-export function measureName(measure: Measure, metric: string): string {
-  if (measure === 'loss') return 'final loss';
-  return measure === 'users' ? `users' ${metric}` : `${measure} ${metric}`;
 }
 
 /** Return the share of all rounds that are done, from 0 to 1. */

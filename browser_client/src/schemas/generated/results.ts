@@ -75,12 +75,6 @@ export const SweepRun = record({
   seed: integer(0),
   state: literal('waiting', 'running', 'done', 'failed'),
   round: withDefault(integer(0), 0),
-  score: optional(real),
-  final: optional(real),
-  best: optional(real),
-  loss: optional(real),
-  late: optional(real),
-  users: optional(real),
   recording: withDefault(text(), ''),
   problem: withDefault(text(), ''),
 });
@@ -93,7 +87,7 @@ export const SweepEntry = record({
   rounds: integer(1),
   runs: list(SweepRun, 1),
   is_central: withDefault(flag, false),
-  baseline: optional(integer(0)),
+  cells: withDefault(list(text()), []),
 });
 export type SweepEntry = Checked<typeof SweepEntry>;
 
@@ -102,10 +96,10 @@ export const SweepState = record({
   name: text(),
   is_over: flag,
   remaining_s: optional(real),
-  metric: text(),
-  is_percentage: flag,
-  measure: withDefault(literal('final', 'best', 'loss', 'late', 'users'), 'final'),
   dimensions: list(text()),
   entries: list(SweepEntry, 1),
+  headings: withDefault(list(text()), []),
+  notes: withDefault(list(text()), []),
+  best: withDefault(text(), ''),
 });
 export type SweepState = Checked<typeof SweepState>;

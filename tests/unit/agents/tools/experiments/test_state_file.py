@@ -19,6 +19,8 @@ def test_the_state_has_the_chosen_measure_and_all_scores(tmp_path: Path):
     StateWriter(tmp_path, sweep, RunRecordings(tmp_path / "runs"), USERS).write(progress, is_over=True)
     state = read_state(tmp_path)
     assert state.measure == "users"
+    assert (state.headings[0], state.entries[0].cells[0]) == ("users' accuracy (%)", "80.0")
+    assert state.best.endswith("users' accuracy 80.0%")
     run = state.entries[0].runs[0]
     assert {measure: getattr(run, measure) for measure in BASIC} == {
         name: finished.of(measure) for name, measure in BASIC.items()
