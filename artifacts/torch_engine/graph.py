@@ -63,7 +63,7 @@ class _Node(NamedTuple):
 
 
 class _Call(NamedTuple):
-    """An operator with its constant arguments, the names of the others by position, and what it is the last to need."""
+    """An operator with its constant arguments, the names of its other arguments, and the values to free after it."""
 
     node: _Node
     constants: list[Any]

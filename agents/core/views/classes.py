@@ -11,7 +11,7 @@ from fedbus.agents.core.learning.scores import ClassScores
 RARE = 0.25
 """A class is rare if it has at most this fraction of the held-out examples of the average class.
 
-Of two classes, that is one with at most 12.5 % of the examples."""
+With two classes, the limit is 12.5 % of the examples."""
 SHOWN_RARE = 5
 """Maximum number of rare classes in a summary."""
 FEW = 60

@@ -83,8 +83,10 @@ def metric_in(score: Score) -> Metric:
     return metric_of(DEFAULT_KIND if score.mean_absolute_error is None else REGRESSION)
 
 
-def metric_by(criterion: Criterion) -> Metric:
-    """Return the name and the format of a criterion. For accuracy, which can stand for R², use ``metric_in``."""
+def metric_by(criterion: Criterion, own: Metric = ACCURACY) -> Metric:
+    """Return the name and the format of a criterion. Accuracy stands for the run's ``own`` metric, which can be R²."""
+    if criterion.measure == DEFAULT_CRITERION:
+        return own
     return Metric(criterion.name, str(criterion), criterion.measure not in ("loss", "auc"))
 
 

@@ -20,7 +20,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
-from fedbus.agents.core.views.metric import criterion_text, error_text, means_text, metric_of
+from fedbus.agents.core.views.metric import criterion_text, error_text, means_text, metric_by, metric_of
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.exported.inference import inference_model
@@ -249,7 +249,7 @@ def score_in_words(model: RunModel) -> str:
     if model.score is None or model.best is None:
         return ""
     metric, criterion = metric_of(model.manifest.kind), model.best.criterion
-    name = metric.name if criterion == Criterion() else criterion.name
+    name = metric_by(criterion, metric).name
 
     def quality(of: Score) -> str:
         return f"{f'an {name} of ' * (criterion == Criterion())}{criterion_text(criterion, of)}"

@@ -234,7 +234,7 @@ def best_model(summary: RunSummary) -> str:
 
 
 def _criterion_row(config: RunConfig, score: Score | None) -> dict[str, str]:
-    """Return the row with the measure of the classes that says more than the accuracy, if there is one."""
+    """Return a row with the value of ``further_criterion``, or no row."""
     if score is None or not (further := further_criterion(config.criterion, config.kind, score.accuracy, score.recall)):
         return {}
     return {} if (value := further.value(score)) is None else {further.name: metric_by(further).text(value)}

@@ -181,7 +181,7 @@ class Comparison:
         if self.measure != USERS and has_personal:
             notes.append("The results are those of the shared model, not of the users' personal models.")
         if self.measure == FINAL and (rare := for_rare_class(self.finished)):
-            notes.append(f"Accuracy says little about a rare class. See the metric {rare[0].criterion}.")
+            notes.append(f"A rare class hardly affects the accuracy. See the metric {rare[0].criterion}.")
         return notes + [f"Note: {note}." for note in notes_on([self.measure], self.finished)]
 
     def values(self) -> list[tuple[int, float, float, float]]:

@@ -78,7 +78,7 @@ class Measure(NamedTuple):
 
     def score(self, metric: Metric) -> Metric:
         """Return the name, the key and the format of the criterion."""
-        return metric if self.criterion == Criterion() else metric_by(self.criterion)
+        return metric_by(self.criterion, metric)
 
     def name(self, metric: Metric) -> str:
         """Return its name in texts, such as "best accuracy" or "rounds until mean F1 70.0%"."""

@@ -1,4 +1,4 @@
-"""Describe a model's results for the rare classes, on which its accuracy says nearly nothing."""
+"""Describe a model's results for the rare classes, which hardly affect its accuracy."""
 
 from __future__ import annotations
 

@@ -15,7 +15,6 @@ from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
 from fedbus.agents.core.views.metric import (
     ACCURACY,
-    Metric,
     epsilon_text,
     further_criterion,
     means_text,
@@ -93,10 +92,6 @@ def further_headings(report: Report) -> list[str]:
     return [further.name] if (further := _further(report)) else []
 
 
-def _metric(report: Report, criterion: Criterion) -> Metric:
-    return metric_of(report.kind) if criterion == Criterion() else metric_by(criterion)
-
-
 def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdoor: bool = False) -> list[list[str]]:
     """Return a row for the base model and for each round: its name, its scores, examples, updates and duration.
 
@@ -110,7 +105,7 @@ def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdo
     def scores(number: int, model: Score | RoundReport) -> list[str]:
         held_out, *further, loss = (
             BEST * ((criterion, number) == best)
-            + (_metric(report, criterion).text(values[number]) if number in values else NONE)
+            + (metric_by(criterion, metric).text(values[number]) if number in values else NONE)
             for criterion, values in columns.items()
         )
         backdoor = [NONE if model.backdoor is None else f"{model.backdoor:.1%}"] * with_backdoor
@@ -141,11 +136,11 @@ def results_in_words(report: Report) -> list[str]:
     values, merits = report.values_by_round(criterion), _merits(report)
     newest = max(values, default=0)
     if 0 in merits and merits[newest] < merits[0]:
-        change = f"{_value_text(report, values[newest])} instead of {_metric(report, criterion).text(values[0])}"
+        change = f"{_value_text(report, values[newest])} instead of {metric_by(criterion, metric).text(values[0])}"
         lines.append(f"on held-out {things}, round {newest} is worse than the base model: {change}")
     if report.final.is_independent:
         final = {each: getattr(report.final, each.field) for each in (criterion, Criterion())}
-        figures = ", ".join(_metric(report, each).named(value) for each, value in final.items() if value is not None)
+        figures = ", ".join(metric_by(each, metric).named(value) for each, value in final.items() if value is not None)
         lines.append(f"result: {name_of(newest)}, {figures} on {REPORT_HALF}")
     return lines
 
