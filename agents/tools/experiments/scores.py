@@ -72,7 +72,8 @@ class RunScores:
         curves: the scores on all held-out examples.
         best_round: the round that the run's criterion has chosen.
         reported: the scores on the half that does not choose a round. Of single classes, it has only the criterion.
-        stopping: the criterion on the half that chooses a round, if the run stops at a target.
+        selection: the scores on the other half, which chooses.
+        stops_by: the criteria at whose target the run stops, or one that it is compared with.
         costs: the rounds, megabytes and seconds until each model. A central run has no seconds.
         classes: the number of held-out examples of each class.
         users: the mean accuracy of the users on their held-back examples, if it was measured. Each user counts with the
@@ -106,7 +107,8 @@ class RunScores:
     is_virtual: bool = False
     method: str = ""
     recording: Path = field(default=Path(), compare=False)
-    stopping: Mapping[Criterion, Curve] = field(default_factory=dict, compare=False)
+    selection: Mapping[Criterion, Curve] = field(default_factory=dict, compare=False)
+    stops_by: frozenset[Criterion] = frozenset()
 
     @property
     def metric(self) -> Metric:
@@ -145,7 +147,8 @@ class RunScores:
                 values = self.costs[measure.kind][-1:]
             else:
                 # A run that stops at a target may end before it reaches that on all examples.
-                gap = np.round(self.stopping.get(measure.criterion, curve) - measure.target, 12)
+                curve = self.selection.get(measure.criterion, curve) if measure.criterion in self.stops_by else curve
+                gap = np.round(curve - measure.target, 12)
                 reached = gap >= 0 if measure.criterion.is_more_better else gap <= 0
                 # An untrained model can reach a target by chance, such as a high recall by predicting only one class.
                 reached[0] &= self.rounds == 0
@@ -165,10 +168,16 @@ def comparable(runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
     take that for a difference between the methods.
     """
     has_stop_rule = any(run.has_stop_rule for run in runs.values())
+    stops_by = frozenset(criterion for run in runs.values() for criterion in run.stops_by)
     halves = [set(run.reported) for run in runs.values() if run.reported]
     shared = set.intersection(*halves) if halves else set()
     return {
-        key: replace(run, has_stop_rule=has_stop_rule, reported={c: run.reported[c] for c in shared & {*run.reported}})
+        key: replace(
+            run,
+            has_stop_rule=has_stop_rule,
+            stops_by=stops_by,
+            reported={each: curve for each, curve in run.reported.items() if each in shared},
+        )
         for key, run in runs.items()
     }
 
@@ -244,7 +253,6 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         else {"rounds": at, "megabytes": total.megabytes, "seconds": total.seconds}
         for at, total in cost.totals.items()
     }
-    selection = curves({each.round: each.halves.selection for each in rounds if each.halves and config.stop_at})
     devices = started.simulated.devices if started.simulated else ""
     return RunScores(
         seed=config.seed,
@@ -264,7 +272,8 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         is_central=is_central,
         is_virtual=cost.is_virtual,
         method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256} {devices}",
-        stopping={each: curve for each, curve in selection.items() if each == config.criterion},
+        selection=curves({each.round: each.halves.selection for each in rounds if each.halves}),
+        stops_by=frozenset([config.criterion] if config.stop_at else []),
     )
 
 

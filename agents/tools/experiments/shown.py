@@ -92,8 +92,8 @@ def notes_on(measures: Sequence[Measure], runs: Collection[RunScores]) -> list[s
     halved = [run for run in runs if run.reported]
     if biased := [each.name(metric) for each in measures if not all(run.is_independent(each) for run in halved)]:
         notes.append(f"{', '.join(biased)}: on all held-out examples, half of which chose the round")
-    if any(each.target is not None and each.criterion in run.stopping for each in measures for run in runs):
-        notes.append("runs with stop_at reach a target on the half of the held-out examples that stops them")
+    if any(each.target is not None and each.criterion in run.stops_by for each in measures for run in runs):
+        notes.append("because of stop_at, all runs reach a target on the half of the held-out examples that stops runs")
     if any(measure.kind == "seconds" for measure in measures):
         notes.append(seconds_note(runs))
     return notes

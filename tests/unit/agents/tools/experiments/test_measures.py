@@ -16,7 +16,7 @@ from fedbus.agents.tools.analysis.tables import as_frame
 from fedbus.agents.tools.experiments.comparison import Comparison
 from fedbus.agents.tools.experiments.measures import Measure
 from fedbus.agents.tools.experiments.results import SweepResults, text_table
-from fedbus.agents.tools.experiments.scores import RunScores, read_scores
+from fedbus.agents.tools.experiments.scores import RunScores, comparable, read_scores
 from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on
 from fedbus.agents.tools.experiments.sides import Side
 from fedbus.artifacts.task_type_names import NEXT_TOKEN
@@ -107,9 +107,11 @@ def test_methods_are_compared_on_the_same_examples():
 
 
 def test_a_run_that_stopped_at_a_target_has_reached_it():
-    until, stopped = Measure.parse("rounds-until-0.8"), {Criterion(): np.array([0.9, 0.5, 0.7, 0.8])}
-    assert scores(0.7).of(until) == math.inf
-    assert replace(scores(0.7), stopping=stopped).of(until) == 3
+    until = Measure.parse("rounds-until-0.8")
+    plain = replace(scores(0.7), selection={Criterion(): np.array([0.9, 0.5, 0.7, 0.8])})
+    assert plain.of(until) == math.inf
+    both = comparable({"stopped": replace(plain, stops_by=frozenset([Criterion()])), "plain": plain})
+    assert [run.of(until) for run in both.values()] == [3, 3]
 
 
 def test_rare_tokens_stay_out_of_a_default_table():
