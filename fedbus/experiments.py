@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import numpy as np
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame
@@ -21,7 +22,7 @@ from fedbus.agents.tools.experiments import comparison as comparisons
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds, runs_of
 from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, simulate_runs
 from fedbus.agents.tools.experiments.measures import FINAL, Metrics, measures_of
-from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, Speed, notices_of
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, notices_of
 from fedbus.agents.tools.experiments.plotted import Plotted, of_sweep
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_tables

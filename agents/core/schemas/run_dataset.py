@@ -19,6 +19,8 @@ from fedbus.data.tables.schema import Scaling, TableSchema
 
 PartitionName = Annotated[str, Field(max_length=128)]
 """Name of the method that partitioned a dataset's examples across users."""
+CENTRAL = "central"
+"""Name of the baseline that trains on the examples of all users in one place. Its recording has it as the partition."""
 SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}$")]
 """At most 40 characters, because it is part of the names of users and of broker consumers, whose length is limited."""
 

@@ -6,6 +6,7 @@ round 2 on, a state counts for every selected user, also for one who has none ye
 
 Papers count the same way. Examples, the one-time download of the artifacts, late or rejected updates, the messages of
 the protocol and those of a protected run's helpers do not count. Neither do states that a training function invents.
+The central baseline sends nothing.
 
 A round's seconds run from its plan to its model, so they include neither labelling nor waiting for an evaluation.
 
@@ -22,6 +23,7 @@ from typing import NamedTuple
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.run_config import SCAFFOLD
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
@@ -91,6 +93,8 @@ class RunCost:
         has_control = config.strategy == SCAFFOLD and plan.server_state is not None
         has_state = config.keeps_user_state and (plan.round > 1 or started.forked_from is not None)
         up, down = published.updates * update, plan.users * vector * (1 + has_control + has_state)
+        if started.partition == CENTRAL:
+            up = down = 0
         seconds, before = max(0.0, (at - planned_at).total_seconds()), self.total
         self.rounds[plan.round] = Cost(up, down, seconds)
         self.totals[plan.round] = Cost(before.bytes_up + up, before.bytes_down + down, before.seconds + seconds)

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
@@ -18,7 +19,7 @@ from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Wor
 from fedbus.agents.tools.cli.simulate import Devices
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds, runs_of
 from fedbus.agents.tools.experiments.measures import FINAL, LOSS, measures_of
-from fedbus.agents.tools.experiments.planned_run import CENTRAL, Speed
+from fedbus.agents.tools.experiments.planned_run import Speed
 from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.scores import common_metric

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
@@ -18,7 +19,7 @@ from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
 from fedbus.agents.tools.experiments.measures import Measure
-from fedbus.agents.tools.experiments.planned_run import CENTRAL, Speed, notices_of
+from fedbus.agents.tools.experiments.planned_run import Speed, notices_of
 from fedbus.agents.tools.experiments.plotted import sweep_folder
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, check_tables, text_table, write_tables

@@ -22,9 +22,9 @@ from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, RunConfig, Steps
-from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.run_dataset import CENTRAL, RunDataset, UserShard
 from fedbus.agents.runtime.run_control.run_file import objects_of
-from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, with_digest
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, with_digest
 from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete, simulate, start_and_label

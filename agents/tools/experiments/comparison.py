@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.runtime.run_control.data_defaults import DataModels, manifest_in
@@ -25,7 +26,7 @@ from fedbus.agents.tools.experiments.paired import (
     paired_difference,
     verdict,
 )
-from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, same_evaluation
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
 from fedbus.agents.tools.experiments.plotted import Method
 from fedbus.agents.tools.experiments.scores import RunScores, comparable, size_of, values_of
 from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on

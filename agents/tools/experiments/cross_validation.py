@@ -12,13 +12,14 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.tables import ResultTable
 from fedbus.agents.tools.experiments.central import central_runs
 from fedbus.agents.tools.experiments.measures import FINAL, LOSS, Measure
-from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, Speed, checked_run
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, checked_run
 from fedbus.agents.tools.experiments.plotted import Method
 from fedbus.agents.tools.experiments.scores import RunScores, Spread, common_metric, spread_of, values_of
 from fedbus.agents.tools.experiments.shown import for_rare_class, notes_on

@@ -25,6 +25,7 @@ import fedbus.agents.core.strategies as package
 from fedbus.agents.core.rounds.protection_notices import Notice, protection_notices
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_defaults import check_model
@@ -39,8 +40,6 @@ from fedbus.data.wording import some_of
 
 DEVICES = "devices"
 """A setting of experiments that a run file does not have, like those of ``Speed``: ``fedbus simulate --devices``."""
-CENTRAL = "central"
-"""Name of the baseline that trains on the examples of all users in one place. Its recording has it as the partition."""
 STARTS_AT = datetime(2026, 1, 1, tzinfo=UTC)
 """Virtual time at which runs with devices start. If it changed, other devices would be available."""
 

@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple
 
 from pydantic import ValidationError
 
-from fedbus.agents.tools.experiments.planned_run import CENTRAL
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.tools.experiments.results import column_name
 from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS

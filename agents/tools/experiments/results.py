@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.criterion import MEASURES, Criterion
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
 from fedbus.agents.tools.experiments.measures import BASIC, BEST, COSTS, FINAL, LATE, LOSS, MOMENTS, USERS, Measure
-from fedbus.agents.tools.experiments.planned_run import CENTRAL
 from fedbus.agents.tools.experiments.scores import RunScores, common_metric, comparable, spread_of, values_of
-from fedbus.agents.tools.experiments.shown import for_rare_class, notes_on
+from fedbus.agents.tools.experiments.shown import deciding, for_rare_class, notes_on
 from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry, as_central, in_words, shared_labels
 from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
 from fedbus.data.plots import MAX_COLUMNS
@@ -94,7 +94,8 @@ class SweepResults:
 
     def best_so_far(self) -> str:
         """Return a text with the federated settings that have the best mean, or an empty text without any result."""
-        measure, federated = self.lead, [entry for entry in self.sweep.entries if not entry.is_central]
+        measure = self.lead if self.sweep.measures or self.lead != FINAL else deciding(self.scores.values())
+        federated = [entry for entry in self.sweep.entries if not entry.is_central]
         spreads = [(entry, spread_of(values_of(self.finished(entry), measure))) for entry in federated]
         if not (known := [(entry, spread.mean) for entry, spread in spreads if spread]):
             return ""

@@ -28,6 +28,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, MEASURES, Crite
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, RunFinished, RunStarted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.cost import COST_EVENTS, RunCost
 from fedbus.agents.core.views.metric import Metric, metric_of
@@ -35,7 +36,6 @@ from fedbus.agents.core.views.user_results import NoUserResultsError, user_resul
 from fedbus.agents.tools.analysis.tables import as_csv, results_table
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.experiments.measures import COSTS, Measure
-from fedbus.agents.tools.experiments.planned_run import CENTRAL
 from fedbus.agents.tools.simulation.simulate import complete
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
@@ -248,9 +248,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         with suppress(NoUserResultsError):
             by_user = [] if is_central else sorted(user_results(events, newest).after.tolist())
     totals = {
-        at: {"rounds": at, "megabytes": 0.0}
-        if is_central
-        else {"rounds": at, "megabytes": total.megabytes, "seconds": total.seconds}
+        at: {"rounds": at, "megabytes": total.megabytes} | ({} if is_central else {"seconds": total.seconds})
         for at, total in cost.totals.items()
     }
     devices = started.simulated.devices if started.simulated else ""

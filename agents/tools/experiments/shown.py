@@ -84,6 +84,12 @@ def for_rare_class(runs: Collection[RunScores]) -> list[Measure]:
     return [measure for measure in measures if all(measure.criterion in run.curves for run in runs)]
 
 
+def deciding(runs: Collection[RunScores]) -> Measure:
+    """Return the single measure that says most about these runs: the F1 of a rare class, or else the accuracy."""
+    rare = for_rare_class(runs)
+    return Measure("final", Criterion("f1", rare[0].criterion.class_name)) if rare else FINAL
+
+
 def notes_on(measures: Sequence[Measure], runs: Collection[RunScores]) -> list[str]:
     """Return what a reader has to know about these measures of these runs, as parts of a caption."""
     metric, notes = common_metric(runs), []

@@ -13,13 +13,14 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, get_origin
 
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting import parse_setting
 from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat, nested
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.central import central_runs
-from fedbus.agents.tools.experiments.planned_run import CENTRAL, DEVICES, PlannedRun, Speed
+from fedbus.agents.tools.experiments.planned_run import DEVICES, PlannedRun, Speed
 from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.state_file import read_state
 from fedbus.agents.tools.experiments.sweep_file import label_of, merged, plan_runs, settings_in

@@ -14,12 +14,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, flat, nested, tables_merged
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.central import central_run, central_runs
 from fedbus.agents.tools.experiments.measures import Measure, measures_of
-from fedbus.agents.tools.experiments.planned_run import CENTRAL, PlannedRun, plan_run, with_seed
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
 from fedbus.bus.errors import FedbusError
 
 _VALUE = re.compile(r"true|false|null|[-+]?[0-9.]+(e[-+]?[0-9]+)?|\[.*\]", re.IGNORECASE)

@@ -37,9 +37,10 @@ export class RunCost {
     // Control variates and states are float32 vectors as long as the model.
     const vector = plan.base_model.size;
     const update = encodedSize(protection === null ? training.encoding : 'masked', Math.floor(vector / 4));
+    const sends = Number(this.#started.partition !== 'central');
     const cost = {
-      bytes_up: updates * (update + vector * Number(keepsState)),
-      bytes_down: plan.users * vector * (1 + Number(hasControl) + Number(hasState)),
+      bytes_up: sends * updates * (update + vector * Number(keepsState)),
+      bytes_down: sends * plan.users * vector * (1 + Number(hasControl) + Number(hasState)),
       seconds: secondsBetween(plannedAt, time)!,
     };
     this.rounds.set(round, cost);

@@ -274,7 +274,9 @@ def build_report(
     if view.started is None or view.started_at is None or view.last_at is None:
         raise NoSuchRunError("the events of this run do not begin with run.started", hint="check the run's name")
     config, finished = view.started.config, view.finished
-    rounds = [round_view for _, round_view in sorted(view.rounds.items())]
+    # A stop rule can complete the run after a round was requested.
+    is_completed = finished is not None and finished.status == "completed"
+    rounds = [each for _, each in sorted(view.rounds.items()) if not (is_completed and each.phase == "asked")]
     counts = ClientCounts.model_validate(clients) if clients is not None else _client_counts(view)
     wall_s = (view.last_at - view.started_at).total_seconds()
     newest, steps, own = view.newest_evaluation, config.steps, view.own_accuracy
