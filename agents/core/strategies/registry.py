@@ -29,6 +29,8 @@ _SOURCES: dict[str, bytes] = {}
 """The source of each user-defined module as it was imported last, to notice that its file has changed."""
 _GIVEN: dict[str, type[AnyStrategy]] = {}
 """The classes that this program has passed to ``name_of``, by name. Nothing has to be imported for them."""
+_CLIENT_METHODS = {"fedprox": "--proximal 0.1", "fedper": "--personal NAME", "ditto": "--ditto 0.1"}
+"""Methods that other frameworks list as strategies, with their options."""
 _CLASS_PATH = re.compile(r"([A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*):([A-Za-z_]\w*)", re.ASCII)
 
 
@@ -159,9 +161,10 @@ def _user_class(name: str) -> type[AnyStrategy]:
         return _GIVEN[name]
     match = _CLASS_PATH.fullmatch(name)
     if match is None:
-        raise UnknownStrategyError(
-            f"there is no strategy {name!r}", hint=f"use {', '.join(built_in())}, or your own class as module:Class"
-        )
+        hint = f"use {', '.join(built_in())}, or your own class as module:Class"
+        if setting := _CLIENT_METHODS.get(name.lower()):
+            hint = f"{name} is a method of the clients: use the strategy fedavg with {setting}"
+        raise UnknownStrategyError(f"there is no strategy {name!r}", hint=hint)
     if not {name, match[1]} & {entry.strip() for entry in os.environ.get(ALLOWED, "").split(",")}:
         # Importing a module runs its code. The author of a run or a recording must not be able to choose that code.
         raise StrategyNotAllowedError(

@@ -125,7 +125,7 @@ def comparison_table(result: Comparison) -> Table:
     for name, x, y in rows:
         table.add_row(name, ACCURACY.text(x), ACCURACY.text(y), ACCURACY.change(y - x))
     table.caption = (
-        f"{result.images} images: {result.both_right} both right, {result.both_wrong} both wrong, "
+        f"{result.images} examples: {result.both_right} both right, {result.both_wrong} both wrong, "
         f"{result.same_prediction} same predictions"
     )
     return table

@@ -22,7 +22,13 @@ from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
-from fedbus.agents.tools.analysis.model_export import ExportFormat, check_model_outputs, fetched_model, write_model
+from fedbus.agents.tools.analysis.model_export import (
+    ExportFormat,
+    check_model_outputs,
+    describe_best,
+    fetched_model,
+    write_model,
+)
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.agents.tools.analysis.users import measure_users
@@ -194,15 +200,19 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     paths = [path for path in (outputs.recording, out and out / RECORDING) if path]
     for path in paths:
         await record_run(bus, run, path, include=outputs.include)
-    if out is not None and simulated.finished.rounds:
+    exported = ""
+    if out is not None and (simulated.finished.rounds or simulated.finished.status == "completed"):
         async with fetched_model(bus, simulated.started, BEST) as model:
             paths += await asyncio.to_thread(write_model, model, out, (ExportFormat.ONNX,))
+            exported = describe_best(model) if model.best else ""
     await make_report(bus, run, out, users=await _held_back_results(simulated, workers))
     if norms := _norms_to_clip(simulated):
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
     console.print(f"simulated in {simulated.time_shares}", soft_wrap=True)
     for path in paths:
         console.print(str(path), soft_wrap=True)
+    if exported:
+        console.print(f"exported: {exported}", soft_wrap=True)
 
 
 def _norms_to_clip(simulated: SimulatedBus) -> list[float]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import os
 import re
 
 from fedbus.agents.tools.simulation.devices import FLEETS
@@ -52,6 +53,8 @@ def torch_device(engine: str | None, device: object, devices: object = None) -> 
         raise EngineChoiceError("only the engine torch takes a device", hint="omit --engine or --device")
     # After torch, onnxruntime's training build would load its own parts for torch, and configure the root logger.
     importlib.import_module("fedbus.artifacts.engines.sessions")
+    # By default, the threads of torch spin while they wait. That is many times slower if other programs use a core.
+    os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
     package("torch", "torch")
     # Imported here, because torch is optional and loads slowly.
     from fedbus.artifacts.torch_engine.device import open_device
