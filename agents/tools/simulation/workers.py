@@ -118,6 +118,12 @@ class Elastic:
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
         at_once = self._jobs.timed(self._learner.at_once)(shared.spec)
+        if self._forks and self._workers and self._workers.new_seconds() < ALONE_S / 2:
+            # A pause of the garbage collector can make one of many short rounds long.
+            self._was_long = False
+        return self._anywhere(tasks, shared, at_once)
+
+    def _anywhere(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
         if self._was_long and (workers := self._employ()):
             return self._or_alone(workers.train(tasks, shared, at_once), tasks, shared)
         return self._alone(tasks, shared, at_once)
@@ -136,7 +142,7 @@ class Elastic:
             self._was_long = self._most > 1 and (self._was_long or (pays and len(tasks) > 1))
             yield from ready
             if self._was_long and done < len(tasks):
-                yield from self.train(tasks[done:], shared)
+                yield from self._anywhere(tasks[done:], shared, at_once)
                 return
 
     def _or_alone(
@@ -252,7 +258,7 @@ class _Workers:
         self._workers: dict[Connection, _Worker] = {}
         self._mailboxes: list[Mailbox] = []
         self._results: dict[int, Any] = {}
-        self._next_job = 0
+        self._next_job, self._counted_s = 0, 0.0
         self._evaluations = deque[int]()
         # A worker needs its mailboxes, a connection and the two pipes of ``multiprocessing``, and more while it starts.
         allow_more_files((JOBS_AHEAD + 3) * (count + 4))
@@ -316,6 +322,11 @@ class _Workers:
     def cpu_seconds(self) -> list[CpuSeconds]:
         """The CPU time of each worker until its latest result."""
         return [worker.cpu_seconds for worker in self._workers.values()]
+
+    def new_seconds(self) -> float:
+        """Return the CPU time of the jobs that have ended since the last call."""
+        before, self._counted_s = self._counted_s, sum(each.jobs for each in self.cpu_seconds)
+        return self._counted_s - before
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks, ``at_once`` in a call. The result yields their updates in order, and waits."""

@@ -65,6 +65,14 @@ def test_each_job_has_the_model_of_its_round_and_its_users_states_and_no_file_st
     assert len(os.listdir("/dev/fd")) <= len(files)
 
 
+def test_short_rounds_return_from_the_workers(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(PairLearner, "train", lambda _, tasks, shared: (os.getpid() for _ in tasks))
+    with Elastic(PairLearner(), 2) as crew:
+        assert set(crew.train(list(map(Task, "abcdef")), inputs(0))) > {os.getpid()}
+        monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 1e6)
+        assert set(crew.train(list(map(Task, "abcdef")), inputs(1))) == {os.getpid()}
+
+
 def test_workers_start_although_few_files_may_be_open():
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (len(os.listdir("/dev/fd")) + 5, limits[1]))
