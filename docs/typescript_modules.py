@@ -232,6 +232,7 @@ ONLY = {
 UNUSED = {
     "AugmentationSpec": "per_image",
     "ErrorMessage": "lease upload",
+    "Details": "report_half",
     "EvaluationFailed": "model",
     "ImagesLabelled": "shard dropped provider model prompt_version prompt_tokens completion_tokens",
     "Manifest": "mode build",

@@ -290,7 +290,7 @@ def compare(
             held-back examples.
         central: Add the baseline: the same model, trained on the examples of all users in one place.
         detect: Difference for which to estimate the number of seeds, if there is no clear result. Default: 0.005 for
-            accuracies, 1 for costs, 0.01 otherwise.
+            accuracies, or the weight of one held-out example if that is more; 1 for costs; 0.01 otherwise.
         out: Folder for the recordings. Runs that it has are not simulated again.
         data: The result of ``fedbus.prepare``, as for ``fedbus.simulate``.
         model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.

@@ -151,7 +151,8 @@ class Evaluator:
             return None
         try:
             details = EvaluationDetails.model_validate_json(await self._bus.objects.get(evaluated.details))
-            _keep(self._base, run, scores_in(evaluated, details)[0], RUNS_KEPT)
+            # In round 0, the updated model is the base model. Only it has the results on the report half.
+            _keep(self._base, run, scores_in(evaluated, details)[1], RUNS_KEPT)
             return self._base[run]
         except (ObjectMissingError, ObjectCorruptError, ValueError):
             log.warning("the details of an evaluation cannot be read", extra={"run": run, "round": evaluated.round})

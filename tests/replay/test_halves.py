@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
+import json
+import statistics
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,7 +16,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.agents.tools.experiments.measures import BEST
+from fedbus.agents.tools.experiments.measures import BEST, Measure
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, complete, simulate
 from fedbus.bus.recording.files import Recording, load_recording, record
@@ -54,7 +56,31 @@ def test_the_best_score_of_a_run_is_that_on_the_other_half(path: Path) -> None:
     assert best.halves is not None
     scores = read_scores(path)
     assert scores.of(BEST) == best.halves.report.accuracy
-    assert scores.is_independent(BEST)
+    assert scores.is_on_half(BEST)
+
+
+def test_each_class_is_measured_on_the_other_half_too(path: Path) -> None:
+    scores = read_scores(path)
+    for measure in ("recall", "precision", "f1", "auc"):
+        values = [scores.of(Measure.parse(f"best-{measure}:{name}")) for name in scores.classes]
+        mean = statistics.fmean(value for value in values if value is not None)
+        assert mean == pytest.approx(scores.of(Measure.parse(f"best-{measure}")))
+
+
+def test_other_results_of_a_class_on_that_half_are_noticed(path: Path) -> None:
+    recording = load_recording(path)
+    digest = RunView.of(recording.events).evaluations[2].details.sha256
+    details = json.loads(recording.objects[digest])
+
+    def found() -> list[str]:
+        return differences(
+            dataclasses.replace(recording, objects={**recording.objects, digest: json.dumps(details).encode()})
+        )
+
+    details["report_half"][0] = [1.0] * len(details["classes"])
+    assert found() == ["the details of round 2"]
+    del details["report_half"]
+    assert found() == []
 
 
 def test_a_recording_with_or_without_halves_is_accepted(path: Path) -> None:

@@ -162,11 +162,14 @@ class EvaluationDetails(Frozen):
     """The details object of ``model.evaluated``: the results by class of the base model and of the updated model.
 
     If the model estimates a quantity, ``classes`` are ranges of the quantity (``ranges_of``).
+
+    ``report_half`` is missing for a quantity, without halves, above ``MAX_DENSE_CLASSES``, and from earlier versions.
     """
 
     classes: tuple[str, ...]
     base: ClassScores
     updated: ClassScores
+    report_half: ClassMeasures | None = optional(None, "the updated model's measures of each class on the report half")
 
 
 class Fit(NamedTuple):
@@ -189,7 +192,7 @@ class ModelScores:
 
     ``fit`` is present if the model estimates a quantity. The classes are then ranges of the quantity. ``backdoor`` is
     that of ``Score``. ``halves`` has the scores on each half of the examples, if there are enough, and
-    ``measures_of_halves`` their results by class, which no event stores.
+    ``measures_of_halves`` their results by class, which no event stores. The details store ``report_half``.
     """
 
     by_class: ClassScores
@@ -198,6 +201,7 @@ class ModelScores:
     backdoor: float | None = None
     halves: Halves | None = None
     measures_of_halves: tuple[ClassMeasures, ...] = field(default=(), compare=False)
+    report_half: ClassMeasures | None = field(default=None, compare=False)
 
     @property
     def examples(self) -> int:
@@ -252,7 +256,8 @@ def scores(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScore
         )
         measures.append(measures_of(correct, counts[0], counts[1], auc))
         both.append(Score(accuracy=sum(correct) / len(half), loss=_mean_loss(own_losses[half]), **measures[-1].means()))
-    return replace(whole, halves=Halves(selection=both[0], report=both[1]), measures_of_halves=tuple(measures))
+    whole = replace(whole, halves=Halves(selection=both[0], report=both[1]), measures_of_halves=tuple(measures))
+    return replace(whole, report_half=measures[1]) if classes <= MAX_DENSE_CLASSES else whole
 
 
 def scores_of_counts(
@@ -299,7 +304,10 @@ def _mean_loss(own_losses: NDArray[np.float64]) -> float:
 
 def details_of(classes: tuple[str, ...], base: ModelScores, updated: ModelScores) -> EvaluationDetails:
     """Return the details object, with the results by class of both models. ``classes`` are those of the model."""
-    return EvaluationDetails(classes=result_classes(classes, base), base=base.by_class, updated=updated.by_class)
+    names = result_classes(classes, base)
+    return EvaluationDetails(
+        classes=names, base=base.by_class, updated=updated.by_class, report_half=updated.report_half
+    )
 
 
 def result_classes(classes: tuple[str, ...], scores: ModelScores) -> tuple[str, ...]:
@@ -364,4 +372,4 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
         fit = None if error is None else Fit(score.value, error)
         restored = scores_of_counts(confusion, score.loss, fit, auc=classes.auc)
         both.append(replace(restored, backdoor=score.backdoor, halves=halves))
-    return both[0], both[1]
+    return both[0], replace(both[1], report_half=details.report_half)

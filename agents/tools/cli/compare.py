@@ -21,7 +21,7 @@ from fedbus.agents.tools.experiments.measures import measures_of
 from fedbus.agents.tools.experiments.planned_run import Speed
 from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.shown import for_rare_class
+from fedbus.agents.tools.experiments.shown import further_measures
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS
 
 METHOD = (
@@ -85,7 +85,7 @@ def compare(
     )
     result = replace(planned, scores=state.scores)
     write_methods(out, result.methods, "seeds")
-    further = wanted[1:] if wanted else for_rare_class(result.finished)
+    further = wanted[1:] if wanted else further_measures(result.finished)
     shown = [result, *(replace(result, measure=measure) for measure in further)]
     for each in shown:
         if each is not result:

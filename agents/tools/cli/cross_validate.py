@@ -7,10 +7,8 @@ from typing import Annotated, Any
 
 import typer
 
-from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
+from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, print_table, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
@@ -18,15 +16,14 @@ from fedbus.agents.tools.cli.run_options import ConfigFile, run_of_command
 from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.simulate import Devices
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds, runs_of
-from fedbus.agents.tools.experiments.measures import FINAL, LOSS, measures_of
+from fedbus.agents.tools.experiments.measures import FINAL, measures_of
 from fedbus.agents.tools.experiments.planned_run import Speed
 from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.scores import common_metric
+from fedbus.agents.tools.experiments.results import check_tables, write_files
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.bus.process.files import temporary_folder
-from fedbus.data.wording import some_of
 
 
 @with_settings(without=["sources.sites"])
@@ -40,7 +37,8 @@ def cross_validate(
     metric: MetricNames = None,
     central: Central = False,
     out: Annotated[
-        Path, typer.Option("-o", "--out", help="Folder for the recordings. Runs that it has are not repeated.")
+        Path,
+        typer.Option("-o", "--out", help="Folder for the recordings and tables. Runs that it has are not repeated."),
     ] = EXPERIMENTS / "cross-validate",
     workers: Workers = None,
     together: Together = False,
@@ -57,6 +55,7 @@ def cross_validate(
     wanted, speed = measures_of(metric), Speed(together, engine, device)
     file = run_of_command(options, config_file)
     check_methods(out)
+    check_tables(out)
     with temporary_folder("folds") as folder:
         with progress_bar("writing folds") as show:
             planned = plan_folds(
@@ -72,28 +71,14 @@ def cross_validate(
     results = FoldResults(planned, state.scores, wanted)
     if state.scores:
         write_methods(out, results.methods, "folds")
-        _print(results)
+        table = results.text_table()
+        # The summaries say more than the rows with the means.
+        print_table(table._replace(caption="", rows=table.rows[: -len(results.trainings)]))
+        for line in (*results.summaries, *write_files(out, table, results=results.table())):
+            console.print(str(line), soft_wrap=True)
     if interrupted:
         errors.print("interrupted; the same command simulates the other folds")
         raise typer.Exit(INTERRUPTED)
     if failed := len(state.problems):
         errors.print(f"{failed} of {len(runs)} {'runs' if central else 'folds'} failed")
         raise typer.Exit(1)
-
-
-def _print(results: FoldResults) -> None:
-    metric = common_metric(results.scores.values())
-    measures = [FINAL, LOSS] if results.measures == [FINAL] else results.measures
-    # Beside many measures, the names of the users would not fit into a terminal.
-    about = ("users who train", "held-out users", "examples") if len(measures) <= 2 else ()
-    headings = ("fold", *about, *(results.name_of(measure, central=False) for measure in measures))
-    table = ruled_table(headings, sides=">><>" if about else ">")
-    for number, (run, held_out, baseline) in enumerate(results.folds, 1):
-        for each in filter(None, (run, baseline)):
-            if scores := results.scores.get(each.digest):
-                facts = (f"{run.config.users:,}", some_of(held_out, 2), f"{scores.held_out:,}")[: len(about)]
-                first = (CENTRAL, *[""] * len(about)) if each.is_central else (str(number), *facts)
-                table.add_row(*first, *(measure.text(scores.of(measure), metric) for measure in measures))
-    console.print(table)
-    for line in results.summaries:
-        console.print(line, soft_wrap=True)

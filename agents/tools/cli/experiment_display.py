@@ -1,4 +1,4 @@
-"""Show how far a sweep, comparison or cross-validation is: live in a terminal, and as a line per run elsewhere."""
+"""Show the progress of a sweep, comparison or cross-validation, live or as a line per run, and then its table."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ from collections.abc import Callable, Sequence
 from typing import Annotated
 
 import typer
+from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.tools.cli.console import errors, one_line
+from fedbus.agents.tools.analysis.text_tables import TextTable, ruled_table
+from fedbus.agents.tools.cli.console import console, errors, one_line
 from fedbus.agents.tools.cli.interruption import Interruption
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.terminal_layout import bar, clock, is_plain
@@ -28,6 +30,8 @@ PER_SECOND = 4
 """How often the display is drawn again."""
 SHOWN = 12
 """Running runs that are shown, so that the display fits into a small terminal."""
+HEADING, GAP = 12, 3
+"""Characters after which a heading may wrap in a table that is too wide, and those between two columns."""
 
 
 def _known(names: list[str] | None) -> list[str] | None:
@@ -44,13 +48,43 @@ MetricNames = Annotated[
         "--metric",
         metavar="NAME",
         callback=_known,
-        help=f"What to show: {FORMS}. Can be repeated. Default: the accuracy, and more if a class is rare.",
+        help=f"What to show: {FORMS}. Can be repeated. Default: the accuracy, best_by, and more if a class is rare.",
     ),
 ]
 Central = Annotated[
     bool,
     typer.Option("--central", help="Add the baseline: the same model, trained on all users' examples in one place."),
 ]
+
+
+def print_table(table: TextTable) -> None:
+    """Print a table without cutting any text. If it is too wide, wrap its headings, and then split its columns."""
+    columns = list(zip(table.headings, *table.rows, strict=True))
+    widths = [max(map(cell_len, column)) for column in columns]
+
+    def fit(places: Sequence[int]) -> bool:
+        return sum(widths[at] + GAP for at in places) - 1 <= console.width
+
+    if not fit(range(len(columns))):
+        widths = [
+            min(width, max([HEADING, *map(cell_len, (*heading.split(), *cells))]))
+            for width, (heading, *cells) in zip(widths, columns, strict=True)
+        ]
+    parts = [[*range(table.labels)]]
+    for at in range(table.labels, len(columns)):
+        if len(parts[-1]) > table.labels and not fit([*parts[-1], at]):
+            parts.append([*range(table.labels)])
+        parts[-1].append(at)
+    for part in parts:
+        headings, *rows = zip(*(columns[at] for at in part), strict=True)
+        ruled = ruled_table(headings, rows, "<" * table.labels + ">")
+        for at, column in zip(part, ruled.columns, strict=True):
+            column.max_width, column.overflow = widths[at], "fold"
+        console.print(ruled)
+        if part is not parts[-1]:
+            console.print()
+    if table.caption:
+        console.print(table.caption, style="dim italic")
 
 
 def simulate_and_show(
@@ -95,7 +129,7 @@ class ExperimentDisplay:
         if isinstance(step, RunDone) and (step.problem or not errors.is_terminal):
             errors.print(self.progress.line(step), soft_wrap=True)
 
-    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+    def __rich_console__(self, _: Console, options: ConsoleOptions) -> RenderResult:
         state = self.progress
         left = state.remaining_s(time.monotonic() - self._began)
         full, empty = bar(state.ended, state.total, BAR, plain=is_plain(options))

@@ -25,7 +25,7 @@ def plot(
         typer.Option(
             "--metric",
             help="What the curves show: accuracy, loss, precision, recall, f1, auc, or one class as in recall:fraud. "
-            "users draws a bar for each user instead.",
+            "users draws a bar for each user instead, or for each fold of a cross-validation.",
         ),
     ] = "accuracy",
     x: Annotated[str, typer.Option("--x", help="The horizontal axis: rounds, megabytes or seconds.")] = "rounds",

@@ -12,9 +12,8 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
-from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
+from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, print_table, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
@@ -88,8 +87,7 @@ def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: 
     )
     writer.write(state, is_over=True)
     results = SweepResults(planned, state.scores, measure)
-    caption, headings, rows, labels = text_table(results)
-    console.print(ruled_table(headings, rows, "<" * labels + ">", caption=caption, caption_justify="left"))
+    print_table(text_table(results))
     for path in write_tables(results, folder):
         console.print(str(path), soft_wrap=True)
     if not (interrupted or state.problems):

@@ -12,13 +12,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.runtime.run_control.data_defaults import DataModels, manifest_in
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
-from fedbus.agents.tools.experiments.measures import BEST, FINAL, USERS, Measure, Unit
+from fedbus.agents.tools.experiments.measures import BEST, FINAL, POINTS, USERS, Measure, Unit
 from fedbus.agents.tools.experiments.paired import (
     PairedDifference,
     column_texts,
@@ -29,7 +30,7 @@ from fedbus.agents.tools.experiments.paired import (
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
 from fedbus.agents.tools.experiments.plotted import Method
 from fedbus.agents.tools.experiments.scores import RunScores, comparable, size_of, values_of
-from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on
+from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on, stall_notes
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
 from fedbus.agents.tools.experiments.sweep_file import label_of, seeds_of
 
@@ -116,9 +117,12 @@ class Comparison:
             return "no seed has finished with both methods, so there is nothing to compare"
         if self.measure == USERS:
             return "no user has a held-back example, so there is nothing to compare: use more examples per user"
-        if self.measure.kind == "seconds":
-            return "a central baseline has no seconds, so there is nothing to compare"
-        return f"no held-out example measures {self.measure.criterion}, so there is nothing to compare"
+        if self.measure.kind in ("megabytes", "seconds"):
+            return f"a central baseline has no {self.measure.kind}, so there is nothing to compare"
+        return (
+            f"the runs have no {self.measure.criterion} to compare: use more held-out examples, or simulate them anew "
+            "if an earlier version of fedbus recorded them"
+        )
 
     @property
     def metric(self) -> Metric:
@@ -156,7 +160,19 @@ class Comparison:
         """The result as one sentence."""
         if self.missed:
             return f"{self.missed}; use more rounds or an easier target"
-        return verdict(self.difference, self.measure, self.metric, detect=self.detect)
+        return verdict(self.difference, self.measure, self.metric, detect=self.detect or self._worth_detecting)
+
+    @property
+    def _worth_detecting(self) -> float:
+        """The unit's usual difference, or about the weight of one held-out example if that is more."""
+        run, criterion = self.finished[0], self.measure.criterion
+        if self.unit is not POINTS or self.measure == USERS:
+            return self.unit.detect
+        examples = run.classes.get(criterion.class_name, run.held_out)
+        if criterion.measure in CLASS_MEASURES and not criterion.class_name and run.classes:
+            counts = [*filter(None, run.classes.values())]
+            examples = min(counts) * len(counts)
+        return max(self.unit.detect, 1 / max(1, examples / (2 if run.is_on_half(self.measure) else 1)))
 
     @property
     def interval(self) -> str:
@@ -177,13 +193,14 @@ class Comparison:
         is_central = any(scores.is_central for scores in self.finished)
         if not is_central and any(pair.first.dataset != pair.second.dataset for pair in self.pairs):
             notes.append("A and B train on different examples, so the same seed does not make their results similar.")
-        if self.measure == BEST and len({each.is_independent(BEST) for each in self.finished}) > 1:
+        if self.measure == BEST and len({each.is_on_half(BEST) for each in self.finished}) > 1:
             notes.append(MIXED_BEST)
         if self.measure != USERS and has_personal:
             notes.append("The results are those of the shared model, not of the users' personal models.")
         if self.measure == FINAL and (rare := for_rare_class(self.finished)):
             notes.append(f"A rare class hardly affects the accuracy. See the metric {rare[0].criterion}.")
-        return notes + [f"Note: {note}." for note in notes_on([self.measure], self.finished)]
+        stalled = stall_notes([("A", self.finished[::2]), ("B", self.finished[1::2])])
+        return notes + [f"Note: {note}." for note in (*notes_on([self.measure], self.finished), *stalled)]
 
     def values(self) -> list[tuple[int, float, float, float]]:
         """Return a row for each seed: the seed, both results, and the difference B minus A."""

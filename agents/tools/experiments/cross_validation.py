@@ -17,12 +17,14 @@ from fedbus.agents.runtime.run_control.data_defaults import BY_USER
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.tables import ResultTable
+from fedbus.agents.tools.analysis.text_tables import TextTable
 from fedbus.agents.tools.experiments.central import central_runs
 from fedbus.agents.tools.experiments.measures import FINAL, LOSS, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, checked_run
 from fedbus.agents.tools.experiments.plotted import Method
+from fedbus.agents.tools.experiments.results import spread_text
 from fedbus.agents.tools.experiments.scores import RunScores, Spread, common_metric, spread_of, values_of
-from fedbus.agents.tools.experiments.shown import for_rare_class, notes_on
+from fedbus.agents.tools.experiments.shown import further_measures, notes_on, stall_notes
 from fedbus.artifacts.model_input import quantity_of
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset
@@ -188,8 +190,8 @@ class FoldResults:
 
     @property
     def measures(self) -> Sequence[Measure]:
-        """The wanted measures, or else the last round's accuracy or R², and the measures of a rare class."""
-        return self.wanted or [FINAL, *for_rare_class(self.scores.values())]
+        """The wanted measures, or else the last round's accuracy or R², and ``further_measures``."""
+        return self.wanted or [FINAL, *further_measures(self.scores.values())]
 
     @property
     def trainings(self) -> list[bool]:
@@ -198,8 +200,11 @@ class FoldResults:
 
     def finished(self, *, central: bool = False) -> list[RunScores]:
         """Return the scores of the finished folds, or those of their baselines."""
-        runs = [fold.central if central else fold.run for fold in self.folds]
-        return [self.scores[run.digest] for run in runs if run and run.digest in self.scores]
+        return [
+            replace(self.scores[run.digest], fold=fold.held_out[0] if len(fold.held_out) == 1 else fold.run.label)
+            for fold in self.folds
+            if (run := fold.central if central else fold.run) and run.digest in self.scores
+        ]
 
     @property
     def methods(self) -> list[Method]:
@@ -220,7 +225,12 @@ class FoldResults:
     def summaries(self) -> list[str]:
         """The mean and the spread of each measure as a sentence, for the folds and for their baselines."""
         lines = [self._summary(measure, central=central) for measure in self.measures for central in self.trainings]
-        return [*filter(None, lines), *notes_on(self.measures, self.scores.values())]
+        return [*filter(None, lines), *self._notes]
+
+    @property
+    def _notes(self) -> list[str]:
+        methods = [(f"{name} training", runs) for name, runs in self.methods]
+        return [*notes_on(self.measures, self.scores.values()), *stall_notes(methods)]
 
     def name_of(self, measure: Measure, *, central: bool) -> str:
         """Return the name of a measure, such as "accuracy" or "central late loss"."""
@@ -236,6 +246,28 @@ class FoldResults:
         count = f"{spread.seeds}" + (f" of {len(self.folds)}" if spread.seeds < len(self.folds) else "")
         deviation = "" if spread.deviation is None else f", standard deviation {measure.text(spread.deviation, metric)}"
         return f"{name}: mean {mean}{deviation}, from {low} to {high} in {count} folds"
+
+    def text_table(self) -> TextTable:
+        """Return the table for people: a row for each finished run, and then one with the mean of each training."""
+        metric = common_metric(self.scores.values())
+        measures = [FINAL, LOSS] if self.measures == [FINAL] else self.measures
+        rows = []
+        for number, (run, held_out, baseline) in enumerate(self.folds, 1):
+            for each in filter(None, (run, baseline)):
+                if scores := self.scores.get(each.digest):
+                    facts = (str(number), some_of(held_out, 2), f"{run.config.users:,}", f"{scores.held_out:,}")
+                    first = (f"{number}, {CENTRAL}", "", "", "") if each.is_central else facts
+                    rows.append(
+                        [*first, *(measure.text(scores.of(measure), metric).rstrip("%") for measure in measures)]
+                    )
+        for central in self.trainings:
+            runs = self.finished(central=central)
+            cells = (spread_text(runs, measure, metric, len(self.folds), "folds") for measure in measures)
+            rows.append(["mean" + f", {CENTRAL}" * central, "", "", "", *cells])
+        headings = ["fold", "held-out users", "users who train", "examples"]
+        headings += [measure.heading(metric).removeprefix("final ") for measure in measures]
+        caption = f"mean ± standard deviation over {len(self.folds)} folds"
+        return TextTable("; ".join([caption, *self._notes]), headings, rows, 2)
 
     def table(self) -> ResultTable:
         """Return a row for each finished fold, with the results of its baseline. Accuracies are fractions of 1."""

@@ -22,7 +22,9 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.ticker import MaxNLocator
 
-from fedbus.agents.tools.experiments.measures import COSTS, USERS, Measure
+from fedbus.agents.core.schemas.criterion import MEASURES
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.experiments.measures import COSTS, FINAL, USERS, Measure
 from fedbus.agents.tools.experiments.plotted import Method, PlotError, Plotted
 from fedbus.agents.tools.experiments.scores import MAX_USERS, RunScores, common_metric, values_of
 from fedbus.agents.tools.experiments.shown import choose_measure, seconds_note
@@ -38,6 +40,8 @@ _LINES = ("-", (0, (4, 1.5)), (0, (1, 1)), (0, (5, 1.5, 1, 1.5)))
 _MARKERS = "os^DvP<*"
 MAX_CURVES, MAX_BASELINES, MAX_PANELS, MAX_BARS = len(_COLOURS), len(_LINES), 9, 12
 """Most federated methods, central baselines and panels of curves, and most panels of bars, that fit on a page."""
+_NAMED_BARS = 27
+"""Most bars whose names fit side by side into one column."""
 _WIDTHS = (3.3, 6.9)
 """Inches of one and of two columns."""
 _PER_INCH, _LINE_INCHES = 15, 0.135
@@ -108,14 +112,21 @@ def draw(
     Raises:
         FedbusError: an argument is unknown, the runs lack the metric, or the figure would be too full.
     """
-    measure = Measure.parse(metric)
+    scores = f"use {', '.join(MEASURES)}, one class as in recall:fraud, or users for the accuracy of each user"
+    try:
+        measure = Measure.parse(metric)
+    except RunFileError:
+        raise PlotError(f"a figure cannot show {metric!r}", hint=scores) from None
     if measure.kind not in ("final", "users"):
-        raise PlotError(f"{metric} is one number for each run", hint="use a score such as accuracy or f1, or users")
+        raise PlotError(f"{metric} is one number for each run", hint=scores)
     if x not in COSTS:
         raise PlotError(f"the horizontal axis cannot show {x!r}", hint=f"use {', '.join(COSTS)}")
     panels = _selected(plotted.panels, [only] if isinstance(only, str) else only)
     with _styled():
-        figure = _bars(panels, plotted.repeats) if measure == USERS else _curves(panels, measure, x, plotted.repeats)
+        if measure != USERS:
+            figure = _curves(panels, measure, x, plotted.repeats)
+        else:
+            figure = _fold_bars(panels[""]) if plotted.repeats == "folds" else _bars(panels)
     if path is not None:
         content = as_bytes(figure, format_of(Path(path)))
         Path(path).parent.mkdir(parents=True, exist_ok=True)
@@ -226,7 +237,30 @@ def _draw_level(axes: Axes, values: Sequence[float], style: Style) -> None:
         axes.axhspan(mean - deviation, mean + deviation, color=style["color"], alpha=0.15, linewidth=0)
 
 
-def _bars(panels: Mapping[str, Sequence[Method]], repeats: str) -> Figure:
+def _fold_bars(methods: Sequence[Method]) -> Figure:
+    """Draw a bar for each fold of a cross-validation, from the worst to the best, and mark its baseline."""
+    runs = sorted((run for each in methods if not _is_central(each) for run in each.runs), key=lambda run: run.final)
+    if not runs or not all(run.fold for run in runs):
+        raise PlotError("the folder has no results of named folds", hint="run fedbus cross-validate again")
+    metric, places = common_metric(runs), {run.fold: at for at, run in enumerate(runs, 1)}
+    factor, baselines = FINAL.unit(metric).factor, [*filter(_is_central, methods)]
+    style: Style = {"color": "k", "linestyle": "", "marker": "_"}
+    half = "one half of " * runs[0].is_on_half(FINAL)
+    notes = [f"Each bar is the last model of one fold, on {half}the examples of the users that it holds out."]
+    labels = ("held-out users, from worst to best", FINAL.heading(metric).removeprefix("final "))
+    figure, (axes,) = _layout([""], labels, {each.name: style for each in baselines}, notes, height=2.1)
+    axes.bar(range(1, len(runs) + 1), [factor * run.final for run in runs], color=_BARS)
+    for each in baselines:
+        known = [run for run in each.runs if run.fold in places]
+        axes.plot([places[run.fold] for run in known], [factor * run.final for run in known], **style)
+    if len(places) <= _NAMED_BARS:
+        axes.set_xticks([*places.values()], [drawable(short(name, 20)) for name in places], rotation=90, fontsize=7)
+    axes.grid(axis="x", visible=False)
+    axes.set_xlim(0.4, len(runs) + 0.6)
+    return figure
+
+
+def _bars(panels: Mapping[str, Sequence[Method]]) -> Figure:
     """Draw a panel for each federated method, with its users from the worst to the best."""
     cells: dict[str, tuple[Method, list[Method]]] = {}
     for title, own in panels.items():
@@ -249,7 +283,7 @@ def _bars(panels: Mapping[str, Sequence[Method]], repeats: str) -> Figure:
         else "the held-out examples, weighted by each user's classes"
         for method in methods
     }
-    notes = [f"Measured on {' or on '.join(sorted(sources))}.", _spread_note(methods, repeats, "Bars", "Whiskers")]
+    notes = [f"Measured on {' or on '.join(sorted(sources))}.", _spread_note(methods, "seeds", "Bars", "Whiskers")]
     labels = ("users, from worst to best", "accuracy (%)")
     figure, grid = _layout([*cells], labels, styles, notes, height=1.3, across=len(panels))
     for axes, (method, baselines) in zip(grid, cells.values(), strict=True):

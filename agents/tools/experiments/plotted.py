@@ -6,6 +6,7 @@ import os
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -20,7 +21,7 @@ from fedbus.agents.tools.experiments.sweep_file import SweepEntry
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.recording.files import is_recording_name
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 
 METHODS = "methods.json"
 """File in which the last comparison or cross-validation of a folder lists its recordings."""
@@ -56,6 +57,7 @@ class _Methods(Frozen):
 
     repeats: Repeats
     methods: tuple[tuple[str, tuple[str, ...]], ...]
+    folds: Mapping[str, str] = optional({}, "the name of each recording's fold, by the name of its file")
 
 
 def of_sweep(
@@ -95,7 +97,10 @@ def write_methods(folder: Path, methods: Sequence[Method], repeats: Repeats) -> 
     """List the recordings of a comparison or cross-validation in its folder, for ``read_plotted``."""
     listed = [(name, tuple(os.path.relpath(run.recording, folder) for run in runs)) for name, runs in methods]
     folder.mkdir(parents=True, exist_ok=True)
-    write_atomically(folder / METHODS, _Methods(repeats=repeats, methods=tuple(listed)).model_dump_json().encode())
+    folds = {run.recording.name: run.fold for _, runs in methods for run in runs if run.fold}
+    write_atomically(
+        folder / METHODS, _Methods(repeats=repeats, methods=tuple(listed), folds=folds).model_dump_json().encode()
+    )
 
 
 def read_plotted(paths: Sequence[Path], *, short: bool = False) -> Plotted:
@@ -129,7 +134,12 @@ def read_plotted(paths: Sequence[Path], *, short: bool = False) -> Plotted:
         listed = _Methods.model_validate_json((folder / METHODS).read_bytes())
     except ValidationError:
         raise PlotError(f"{folder / METHODS} is damaged", hint="run the same command again") from None
-    methods = [Method(name, [read_scores(folder / file) for file in files]) for name, files in listed.methods]
+    methods = [
+        Method(
+            name, [replace(read_scores(folder / file), fold=listed.folds.get(Path(file).name, "")) for file in files]
+        )
+        for name, files in listed.methods
+    ]
     return Plotted({"": methods}, listed.repeats)
 
 

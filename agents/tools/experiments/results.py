@@ -17,22 +17,22 @@ from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
 from fedbus.agents.tools.experiments.measures import BASIC, BEST, COSTS, FINAL, LATE, LOSS, MOMENTS, USERS, Measure
 from fedbus.agents.tools.experiments.scores import RunScores, common_metric, comparable, spread_of, values_of
-from fedbus.agents.tools.experiments.shown import deciding, for_rare_class, notes_on
+from fedbus.agents.tools.experiments.shown import deciding, for_rare_class, further_measures, notes_on, stall_notes
 from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry, as_central, in_words, shared_labels
 from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
 from fedbus.data.plots import MAX_COLUMNS
 
 SHARED = "final accuracy, best accuracy and loss are those of the shared model, not of the personal ones"
-_CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ seeds)"
+_CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ (?:seeds|folds))"
 _OURS = {
-    "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,",
+    "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,|fold,training_users,",
     "runs.csv": r"(?:[^\n]*,)?seed,final_\w+,best_\w+,final_loss,",
     "curves.csv": r"(?:[^\n]*,)?seed,central,round,megabytes,seconds\b",
     # The caption follows the rows. If the table is too large for it to be read, the rows have to suffice.
     "table.md": rf"(?:\|[^\n]*\n)+\n{_CAPTION}|(?=.{{{HEAD_BYTES}}})(?:\|[^\n]*\n)+(?:\|[^\n]*)?\Z",
     "table.tex": rf"% {_CAPTION}[^\n]*\n% \\usepackage\{{booktabs\}}\n",
 }
-"""For each table, a regular expression for the beginning of those that a sweep has written."""
+"""For each table, a regular expression for the beginning of those that a sweep or a cross-validation has written."""
 
 
 @dataclass(frozen=True)
@@ -67,11 +67,20 @@ class SweepResults:
         """The measures of the table for people: those of the sweep, or else those that suit its runs."""
         if self.sweep.measures:
             return list(self.sweep.measures)
-        rare = for_rare_class(self.scores.values())
+        runs = self.scores.values()
+        further = further_measures(runs)
         if self.sweep.columns:
-            return [*rare, self.lead]
-        has_users = any(scores.users is not None for scores in self.scores.values())
-        return [*[USERS] * has_users, *rare, FINAL, *([] if rare else [BEST, LOSS])]
+            return [*further, self.lead]
+        has_users = any(scores.users is not None for scores in runs)
+        return [
+            *dict.fromkeys([*[USERS] * has_users, *further, FINAL, *([] if for_rare_class(runs) else [BEST, LOSS])])
+        ]
+
+    @property
+    def notes(self) -> list[str]:
+        """What a reader of the table has to know, as parts of a caption."""
+        entries = ((entry.name, self.finished(entry)) for entry in self.sweep.entries)
+        return [*notes_on(self.shown, self.scores.values()), *stall_notes(entries)]
 
     @cached_property
     def _criteria(self) -> list[Criterion]:
@@ -186,7 +195,7 @@ def text_table(results: SweepResults) -> TextTable:
     caption = ["one seed" if seeds == 1 else f"mean ± standard deviation over {seeds} seeds"]
     if measures != [USERS] and any(scores.has_personal for scores in finished):
         caption.append(SHARED)
-    caption += notes_on(measures, finished)
+    caption += results.notes
     if not sweep.columns:
         cells = [[*row, *(cell_text(results, entry, each) for each in measures)] for row, (entry,) in rows]
         return TextTable("; ".join(caption), labels + headings, cells, len(labels))
@@ -227,13 +236,17 @@ def _rows(sweep: Sweep) -> list[tuple[tuple[str, ...], list[SweepEntry]]]:
 
 def cell_text(results: SweepResults, entry: SweepEntry, measure: Measure) -> str:
     """Format a result, such as "76.4 ± 0.5", and say so if some of its seeds are missing or missed the target."""
-    if (spread := spread_of(values := values_of(results.finished(entry), measure))) is None:
+    return spread_text(results.finished(entry), measure, results.metric, len(entry.runs), "seeds")
+
+
+def spread_text(runs: Sequence[RunScores], measure: Measure, metric: Metric, planned: int, repeats: str) -> str:
+    """Format the mean and the standard deviation of the finished runs among ``planned`` seeds or folds."""
+    if (spread := spread_of(values := values_of(runs, measure))) is None:
         return NONE
-    seeds = len(entry.runs)
     if never := values.count(math.inf):
-        return f"never in {never} of {spread.seeds} seeds" if seeds > 1 else "never"
-    parts = measure.number_texts([value for value in spread[:2] if value is not None], results.metric)
-    return " ± ".join(parts) + (f" ({spread.seeds} of {seeds} seeds)" if spread.seeds < seeds else "")
+        return f"never in {never} of {spread.seeds} {repeats}" if planned > 1 else "never"
+    parts = measure.number_texts([value for value in spread[:2] if value is not None], metric)
+    return " ± ".join(parts) + (f" ({spread.seeds} of {planned} {repeats})" if spread.seeds < planned else "")
 
 
 def _short_name(name: str, names: Sequence[str]) -> str:
@@ -243,30 +256,30 @@ def _short_name(name: str, names: Sequence[str]) -> str:
 
 
 def check_tables(folder: Path) -> None:
-    """Check that a sweep may write its tables into this folder.
+    """Check that an experiment may write its tables into this folder.
 
     Raises:
-        OutputTakenError: one of the files exists, and no sweep has written it.
+        OutputTakenError: one of the files exists, and no experiment has written it.
     """
     for name, ours in _OURS.items():
         check_output(folder / name, ours)
 
 
 def write_tables(results: SweepResults, folder: Path) -> list[Path]:
-    """Write ``results.csv``, ``runs.csv``, ``curves.csv``, ``table.md`` and ``table.tex``, and return their paths.
+    """Write ``results.csv``, ``runs.csv``, ``curves.csv``, ``table.md`` and ``table.tex``. See ``write_files``."""
+    tables = {"results": results.table(), "runs": results.run_table(), "curves": results.curve_table()}
+    return write_files(folder, text_table(results), **tables)
+
+
+def write_files(folder: Path, table: TextTable, **data: ResultTable) -> list[Path]:
+    """Write a CSV file for each name in ``data``, and ``table`` as Markdown and LaTeX. Return their paths.
 
     Raises:
-        OutputTakenError: one of the files exists, and no sweep has written it.
+        OutputTakenError: one of the files exists, and no experiment has written it.
     """
     check_tables(folder)
-    table = text_table(results)
-    texts = {
-        "results.csv": as_csv(results.table()),
-        "runs.csv": as_csv(results.run_table()),
-        "curves.csv": as_csv(results.curve_table()),
-        "table.md": as_markdown(table),
-        "table.tex": as_latex(table),
-    }
+    texts = {f"{name}.csv": as_csv(rows) for name, rows in data.items()}
+    texts |= {"table.md": as_markdown(table), "table.tex": as_latex(table)}
     folder.mkdir(parents=True, exist_ok=True)
     for name, text in texts.items():
         write_atomically(folder / name, text.encode())

@@ -23,6 +23,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic_core import from_json
 
+from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES, EvaluationDetails
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, MEASURES, Criterion
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, RunFinished, RunStarted
@@ -71,10 +72,10 @@ class RunScores:
         held_out: the number of held-out examples.
         curves: the scores on all held-out examples.
         best_round: the round that the run's criterion has chosen.
-        reported: the scores on the half that does not choose a round. Of single classes, it has only the criterion.
+        reported: the scores on the half that does not choose a round.
         selection: the scores on the other half, which chooses.
         stops_by: the criteria at whose target the run stops, or one that it is compared with.
-        costs: the rounds, megabytes and seconds until each model. A central run has no seconds.
+        costs: the rounds, megabytes and seconds until each model. A central run has only rounds.
         classes: the number of held-out examples of each class.
         users: the mean accuracy of the users on their held-back examples, if it was measured. Each user counts with the
             personal model, if the run trained one.
@@ -86,6 +87,8 @@ class RunScores:
         is_virtual: whether the seconds are those of simulated devices.
         method: a text that runs share if their settings differ only in the seed.
         recording: the file that the scores are from.
+        has_stalled: whether ``stop_after`` ended the run before any gain over the base model.
+        fold: in a cross-validation, the name of the fold, or that of its only held-out user.
     """
 
     seed: int
@@ -109,6 +112,9 @@ class RunScores:
     recording: Path = field(default=Path(), compare=False)
     selection: Mapping[Criterion, Curve] = field(default_factory=dict, compare=False)
     stops_by: frozenset[Criterion] = frozenset()
+    best_by: Criterion = field(default_factory=Criterion)
+    has_stalled: bool = False
+    fold: str = ""
 
     @property
     def metric(self) -> Metric:
@@ -127,19 +133,16 @@ class RunScores:
         assert value is not None
         return value
 
-    def _is_chosen(self, measure: Measure) -> bool:
-        """Return whether held-out examples have chosen the round that a score is from."""
-        return measure.kind == "best" or (self.has_stop_rule and measure.kind in ("final", "late"))
-
-    def is_independent(self, measure: Measure) -> bool:
-        """Return whether a measure is from examples that did not choose its round."""
-        return not self._is_chosen(measure) or measure.criterion in self.reported
+    def is_on_half(self, measure: Measure) -> bool:
+        """Return whether the report half gives a measure, because the other half has chosen its round."""
+        is_chosen = measure.kind == "best" or (self.has_stop_rule and measure.kind in ("final", "late"))
+        return is_chosen and bool(self.reported)
 
     def of(self, measure: Measure) -> float | None:
         """Return a measure, or None if the run does not have it. The cost until a target that it missed is infinite."""
         if measure.kind == "users":
             return self.users
-        curve = self.curves.get(measure.criterion)
+        curve = (self.reported if self.is_on_half(measure) else self.curves).get(measure.criterion)
         if curve is None or (measure.kind in COSTS and measure.kind not in self.costs):
             return None
         if measure.kind in COSTS:
@@ -154,7 +157,6 @@ class RunScores:
                 reached[0] &= self.rounds == 0
                 values = self.costs[measure.kind][reached][:1] if reached.any() else np.array([math.inf])
         else:
-            curve = self.reported.get(measure.criterion, curve) if self._is_chosen(measure) else curve
             late = (curve[1:] if self.rounds else curve)[-LATE_ROUNDS:]
             values = {"final": curve[-1:], "best": curve[[self.best_round]], "late": late}[measure.kind]
         known = values[~np.isnan(values)].tolist()
@@ -169,17 +171,7 @@ def comparable(runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
     """
     has_stop_rule = any(run.has_stop_rule for run in runs.values())
     stops_by = frozenset(criterion for run in runs.values() for criterion in run.stops_by)
-    halves = [set(run.reported) for run in runs.values() if run.reported]
-    shared = set.intersection(*halves) if halves else set()
-    return {
-        key: replace(
-            run,
-            has_stop_rule=has_stop_rule,
-            stops_by=stops_by,
-            reported={each: curve for each, curve in run.reported.items() if each in shared},
-        )
-        for key, run in runs.items()
-    }
+    return {key: replace(run, has_stop_rule=has_stop_rule, stops_by=stops_by) for key, run in runs.items()}
 
 
 def size_of(config: RunConfig) -> tuple[int, int, int]:
@@ -240,17 +232,21 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     def curves(scores: Mapping[int, Score]) -> dict[Criterion, Curve]:
         return _curves({at: {each: each.value(score) for each in criteria} for at, score in scores.items()}, length)
 
-    newest, by_class, classes, by_user = details.get(last.details.sha256), {}, {}, []
+    newest, by_class, on_half, classes, by_user = details.get(last.details.sha256), {}, {}, {}, []
     if newest is not None and config.kind != REGRESSION:
         classes = dict(zip(newest.classes, newest.updated.examples, strict=False))
         known = {at: details[data.details.sha256] for at, data in evaluated.items() if data.details.sha256 in details}
-        by_class = _curves({at: _by_class(each) for at, each in known.items()}, length)
+        by_class = _curves({at: _by_class(each.classes, each.updated.measures) for at, each in known.items()}, length)
+        halved = {at: _by_class(each.classes, each.report_half) for at, each in known.items() if each.report_half}
+        on_half = _curves(halved, length)
         with suppress(NoUserResultsError):
             by_user = [] if is_central else sorted(user_results(events, newest).after.tolist())
     totals = {
-        at: {"rounds": at, "megabytes": total.megabytes} | ({} if is_central else {"seconds": total.seconds})
+        at: {"rounds": at} | ({} if is_central else {"megabytes": total.megabytes, "seconds": total.seconds})
         for at, total in cost.totals.items()
     }
+    merits = [config.criterion.merit(each.halves.selection) for each in rounds if each.halves]
+    has_gain = any(each > merits[0] for each in merits)
     devices = started.simulated.devices if started.simulated else ""
     return RunScores(
         seed=config.seed,
@@ -260,7 +256,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         held_out=last.images,
         curves=by_class | curves({each.round: each.score for each in rounds}),
         best_round=best.round,
-        reported=curves({each.round: each.reported for each in rounds}) if best.halves else {},
+        reported=on_half | curves({each.round: each.reported for each in rounds}) if best.halves else {},
         costs=_curves(totals, length),
         classes=classes,
         by_user=tuple(by_user),
@@ -272,16 +268,17 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256} {devices}",
         selection=curves({each.round: each.halves.selection for each in rounds if each.halves}),
         stops_by=frozenset([config.criterion] if config.stop_at else []),
+        best_by=config.criterion,
+        has_stalled=0 < last.round < config.rounds and last.round == config.stop_after and not has_gain,
     )
 
 
-def _by_class(details: EvaluationDetails) -> dict[Criterion, float | None]:
+def _by_class(classes: Sequence[str], measures: ClassMeasures) -> dict[Criterion, float | None]:
     """Return the measures of each class, and their means, which the events of earlier versions lack."""
-    measures = details.updated.measures
     return {Criterion(measure): mean for measure, mean in measures.means().items()} | {
         Criterion(measure, name): value
         for measure in CLASS_MEASURES
-        for name, value in zip(details.classes, getattr(measures, measure), strict=False)
+        for name, value in zip(classes, getattr(measures, measure), strict=False)
     }
 
 

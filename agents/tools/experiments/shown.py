@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
+from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.best import REPORT_HALF
 from fedbus.agents.core.views.classes import rare_classes
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.measures import FINAL, USERS, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.scores import MAX_CLASSES, RunScores, common_metric
+from fedbus.agents.tools.experiments.scores import MAX_CLASSES, RunScores
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.task_type_names import NEXT_TOKEN, REGRESSION
+from fedbus.data.wording import first_of
 
 AnyRun = PlannedRun | RunScores
 
@@ -84,6 +86,12 @@ def for_rare_class(runs: Collection[RunScores]) -> list[Measure]:
     return [measure for measure in measures if all(measure.criterion in run.curves for run in runs)]
 
 
+def further_measures(runs: Collection[RunScores]) -> list[Measure]:
+    """Return what a default table has beside the accuracy: the runs' criteria, and the measures of a rare class."""
+    criteria = [Measure("final", run.best_by) for run in runs if run.best_by != FINAL.criterion]
+    return [*dict.fromkeys([*sorted(criteria), *for_rare_class(runs)])]
+
+
 def deciding(runs: Collection[RunScores]) -> Measure:
     """Return the single measure that says most about these runs: the F1 of a rare class, or else the accuracy."""
     rare = for_rare_class(runs)
@@ -92,17 +100,25 @@ def deciding(runs: Collection[RunScores]) -> Measure:
 
 def notes_on(measures: Sequence[Measure], runs: Collection[RunScores]) -> list[str]:
     """Return what a reader has to know about these measures of these runs, as parts of a caption."""
-    metric, notes = common_metric(runs), []
+    notes = []
     if any(run.has_stop_rule and run.reported for run in runs) and any(m.kind in ("final", "late") for m in measures):
         notes.append(f"because of a stop rule, the last rounds of all runs are measured on {REPORT_HALF}")
-    halved = [run for run in runs if run.reported]
-    if biased := [each.name(metric) for each in measures if not all(run.is_independent(each) for run in halved)]:
-        notes.append(f"{', '.join(biased)}: on all held-out examples, half of which chose the round")
     if any(each.target is not None and each.criterion in run.stops_by for each in measures for run in runs):
         notes.append("because of stop_at, all runs reach a target on the half of the held-out examples that stops runs")
     if any(measure.kind == "seconds" for measure in measures):
         notes.append(seconds_note(runs))
     return notes
+
+
+def stall_notes(methods: Iterable[tuple[str, Sequence[RunScores]]]) -> list[str]:
+    """Return a part of a caption if runs of these named methods stopped before any gain over the base model."""
+    counts = [
+        f"{count} of {number_of(len(runs), 'runs')}" + (f" of {name}" if name else "")
+        for name, runs in methods
+        if (count := sum(run.has_stalled for run in runs))
+    ]
+    advice = "raise stop_after, or use a best_by that moves earlier, such as loss"
+    return [f"{first_of(counts, 10, ' and ')} stopped without any gain over the base model: {advice}"] if counts else []
 
 
 def seconds_note(runs: Collection[RunScores]) -> str:

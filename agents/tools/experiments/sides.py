@@ -206,6 +206,10 @@ def _named(names: Sequence[str], wanted: str, path: Path) -> int:
     ]
     if len(found) == 1:
         return found[0]
+    if wanted == CENTRAL and not found:
+        raise RunFileError(
+            f"{path} has no entry {CENTRAL}", hint=f"write only {CENTRAL}, for the other method's baseline"
+        )
     shown = first_of(names, 10, "; ")
     problem = "has several entries" if not wanted else f"has {len(found) or 'no'} entries {wanted!r}"
     raise RunFileError(f"{path} {problem}", hint=f"write {path}:NAME with one of: {shown}")

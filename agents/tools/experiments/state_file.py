@@ -16,7 +16,6 @@ from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, cell_text
 from fedbus.agents.tools.experiments.scores import RunScores
-from fedbus.agents.tools.experiments.shown import notes_on
 from fedbus.agents.tools.experiments.sweep_file import Sweep
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
@@ -127,7 +126,7 @@ class StateWriter:
             columns=sweep.columns,
             entries=tuple(entries),
             headings=tuple(each.heading(metric) for each in results.shown),
-            notes=tuple(notes_on(results.shown, scores.values())),
+            notes=tuple(results.notes),
             best=results.best_so_far().partition(": ")[2],
         )
         write_atomically(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)

@@ -29,6 +29,7 @@ from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_answers, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import SimulatedLabeller
+from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
@@ -240,7 +241,9 @@ class EvaluatorReplay:
                 stored.sequence, "evaluator", f"the details of round {data.round}", data.details.sha256, reason
             )
             return
-        compare("the details", details, details_of(self._classes, base, updated))
+        report_half = _measures_to_expect(updated.report_half, details.report_half)
+        replayed = details_of(self._classes, base, dataclasses.replace(updated, report_half=report_half))
+        compare("the details", details, replayed)
         compare("the evaluation's model", data.model, self._models.get(data.round))
         best_by = self._started.config.best_by
         new = evaluation_of(
@@ -286,6 +289,14 @@ class EvaluatorReplay:
 def _score_to_expect(replayed: Score, recorded: Score) -> Score:
     """Return the replayed score, without the means over the classes if an older evaluator did not record them."""
     return replayed.model_copy(update=dict.fromkeys(CLASS_MEASURES)) if recorded.recall is None else replayed
+
+
+def _measures_to_expect(replayed: ClassMeasures | None, recorded: ClassMeasures | None) -> ClassMeasures | None:
+    """Return the recorded measures of the classes on the report half, unless they differ from replayed ones."""
+    if replayed is None or recorded is None:
+        return recorded
+    is_close = len(replayed.auc) == len(recorded.auc) and all(map(_is_close_auc, replayed.auc, recorded.auc))
+    return replayed._replace(auc=recorded.auc) if is_close else replayed
 
 
 def _halves_to_expect(replayed: Halves | None, recorded: Halves | None) -> Halves | None:

@@ -49,6 +49,15 @@ def test_each_column_of_a_sweep_has_a_panel_with_its_baseline():
     }
 
 
+def test_the_bars_of_a_cross_validation_are_its_folds():
+    folds = Method("federated", [run(0.1, 0.8, fold="north"), run(0.1, 0.6, fold="south")])
+    central = Method("central", [run(0.1, 0.9, fold="north", is_central=True)])
+    (axes,) = draw(Plotted({"": [folds, central]}, "folds"), metric="users").axes
+    assert [label.get_text() for label in axes.get_xticklabels()] == ["south", "north"]
+    assert [bar.get_height() for bar in axes.patches] == [60, 80]
+    assert axes.lines[0].get_xydata().tolist() == [[2, 90]]
+
+
 def test_long_and_odd_names_stay_text_inside_the_figure():
     figure = draw(methods(MAX_CURVES, "_a $\\frac$ " + "long name " * 5))
     figure.draw_without_rendering()

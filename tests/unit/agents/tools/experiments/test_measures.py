@@ -17,7 +17,7 @@ from fedbus.agents.tools.experiments.comparison import Comparison
 from fedbus.agents.tools.experiments.measures import Measure
 from fedbus.agents.tools.experiments.results import SweepResults, text_table
 from fedbus.agents.tools.experiments.scores import RunScores, comparable, read_scores
-from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on
+from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class
 from fedbus.agents.tools.experiments.sides import Side
 from fedbus.artifacts.task_type_names import NEXT_TOKEN
 from tests.conftest import SMALL_RUN
@@ -91,7 +91,7 @@ def test_a_run_with_a_stop_rule_reports_the_half_that_did_not_stop_it():
     run = replace(scores(0.7), reported={Criterion(): np.array([0, 0.5, 0.5, 0.65])})
     stopped = replace(run, has_stop_rule=True)
     assert (run.final, stopped.final) == (0.7, 0.65)
-    assert notes_on([Measure.parse("final"), Measure.parse("loss")], [stopped])[1].startswith("final loss: on all")
+    assert stopped.of(Measure.parse("loss")) is None
 
 
 def test_methods_are_compared_on_the_same_examples():
@@ -100,7 +100,7 @@ def test_methods_are_compared_on_the_same_examples():
     stopped = replace(plain, has_stop_rule=True, reported={Criterion(): half, fraud: half})
     sides = Side("a", finished={0: stopped}), Side("b", finished={0: plain})
     assert Comparison(*sides).values() == [(0, 0.6, 0.6, 0)]
-    assert Comparison(*sides, Measure("best", fraud)).values() == [(0, 0.7, 0.7, 0)]
+    assert Comparison(*sides, Measure("best", fraud)).values() == []
     sweep = results([None, None], grid={"stop_after": [3, 0]}, metric="final").sweep
     both = {run.digest: each for run, each in zip(sweep.runs, (stopped, plain), strict=True)}
     assert [row[1] for row in text_table(SweepResults(sweep, both)).rows] == ["60.0", "60.0"]
@@ -112,6 +112,26 @@ def test_a_run_that_stopped_at_a_target_has_reached_it():
     assert plain.of(until) == math.inf
     both = comparable({"stopped": replace(plain, stops_by=frozenset([Criterion()])), "plain": plain})
     assert [run.of(until) for run in both.values()] == [3, 3]
+
+
+def test_a_default_table_has_the_criterion_and_counts_runs_without_a_gain():
+    made = results([0.1, 0.8, 0.8, 0.8], runs=[{"name": "slow"}, {"name": "fast", "rounds": 7}], seeds=2)
+    runs = {
+        key: replace(run, best_by=Criterion("loss"), has_stalled=run.final < 0.5) for key, run in made.scores.items()
+    }
+    table = text_table(SweepResults(made.sweep, runs))
+    assert table.headings[1:] == ["final loss", "final accuracy (%)", "best accuracy (%)"]
+    assert "; 1 of 2 runs of slow stopped without any gain over the base model: raise stop_after" in table.caption
+
+
+def test_a_comparison_looks_for_no_less_than_one_example():
+    def side(*values: float) -> Side:
+        curves = [{Criterion(): np.ones(4), Criterion("recall", "q"): np.full(4, value)} for value in values]
+        runs = [replace(scores(1), curves=each, classes={"e": 80, "q": 20}) for each in curves]
+        return Side("a", finished=dict(enumerate(runs)))
+
+    compared = Comparison(side(0.5, 0.6, 0.7), side(0.7, 0.6, 0.55), Measure.parse("recall:q"))
+    assert compared.verdict.endswith("would detect 5.0 points")
 
 
 def test_rare_tokens_stay_out_of_a_default_table():

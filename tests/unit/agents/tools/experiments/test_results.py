@@ -13,8 +13,11 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.tools.analysis.tables import ResultTable, as_csv, as_frame, as_pandas, as_polars
 from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.experiment_display import print_table
+from fedbus.agents.tools.experiments.cross_validation import Fold, FoldResults
 from fedbus.agents.tools.experiments.measures import LATE, USERS
-from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_tables
+from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_files, write_tables
 from fedbus.agents.tools.experiments.scores import scores_of, spread_of
 from fedbus.bus.process.files import HEAD_BYTES, OutputTakenError
 from fedbus.bus.schemas.envelope import Stored
@@ -182,3 +185,22 @@ def test_numbers_with_none_and_other_values_have_a_column():
 def test_the_table_becomes_a_data_frame():
     frame = as_frame(results([0.1, 0.2], grid={"rounds": [1, 2]}).table())
     assert frame["final_accuracy_mean"].tolist() == [0.1, 0.2]
+
+
+def test_a_narrow_terminal_shows_each_cell_whole(monkeypatch: pytest.MonkeyPatch):
+    metrics = ["final", "best", "late", "loss", "megabytes-until-0.5", "rounds-until-0.5"]
+    table = text_table(results([0.1, 0.8], runs=[{"name": "FedAvg with a long name"}], seeds=2, metric=metrics))
+    monkeypatch.setattr(console, "_width", 60)
+    with console.capture() as captured:
+        print_table(table)
+    assert all(cell in captured.get() for cell in table.rows[0])
+    assert "…" not in captured.get()
+
+
+def test_a_cross_validation_writes_all_held_out_users_and_replaces_its_tables(tmp_path: Path):
+    made = results([0.6, 0.8], seeds=2)
+    folds = FoldResults(list(map(Fold, made.sweep.runs, [("a", "b", "c"), ("d",)])), made.scores)
+    for _ in range(2):
+        write_files(tmp_path, folds.text_table(), results=folds.table())
+    assert '"a, b, c"' in (tmp_path / "results.csv").read_text()
+    assert "70.0 ± 14.1" in (tmp_path / "table.md").read_text()
