@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.run_config import AugmentationSpec, LabellingSpe
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
 from fedbus.bus.schemas.payload import Payload, payloads
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Ref
+from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Ref
 
 NAME = "n" * 64
 TEXT = "\x01" * 500
@@ -25,7 +25,9 @@ LABEL = 9_999
 LARGE = 1.2345678901234567e-300
 MANY = 2**53
 AT = datetime(2026, 12, 31, 23, 59, 59, 999_999, UTC)
-SCORE = results.Score(accuracy=0.12345678901234567, loss=LARGE)
+SCORE = results.Score(
+    accuracy=0.12345678901234567, loss=LARGE, precision=LARGE, recall=LARGE, f1=LARGE, auc=LARGE, of_class=LARGE
+)
 
 
 def config() -> RunConfig:
@@ -117,6 +119,7 @@ FIELDS: dict[str, Any] = {
     "updates": MAX_SIMULATED_USERS,
     "examples": MANY,
     "images": MANY,
+    "best_by": f"precision:{TEXT[:MAX_CLASS_NAME]}",
     "base": SCORE,
     "updated": SCORE,
     "rounds": MANY,
