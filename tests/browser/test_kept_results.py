@@ -73,6 +73,7 @@ async def run(page: Page, task: RecordedTask, *, threads: int = 1, reuse: bool =
     return dict(answer)
 
 
+@pytest.mark.large
 async def test_a_second_tab_reuses_what_the_frozen_layers_computed_in_the_first(
     context: BrowserContext, site: Site, task: RecordedTask
 ) -> None:

@@ -123,6 +123,7 @@ async def test_the_dashboard_reports_an_unreachable_gateway_and_reconnects(
     await page.close()
 
 
+@pytest.mark.large
 async def test_a_missing_run_is_reported_requested_once_and_shown_when_it_starts(
     system: System, context: BrowserContext
 ) -> None:

@@ -186,6 +186,7 @@ async def test_a_tab_that_loses_the_gateway_in_an_upload_goes_on_at_its_offset(
         assert size - CUT < max(front.upstream[lost:]) < size
 
 
+@pytest.mark.large
 async def test_the_buttons_start_and_pause_training(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "client=tab-1") as page:
         await system.start("run-a", users=20)

@@ -57,6 +57,7 @@ def loads_of(page: Page) -> list[str]:
     return loads
 
 
+@pytest.mark.large
 async def test_a_tab_reloads_when_an_upgraded_gateway_refuses_it_and_goes_on_training(
     system: System, context: BrowserContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
