@@ -113,15 +113,9 @@ def random_images(count: int, side: int) -> tuple[list[Any], Tensor, list[int]]:
     return images.tolist(), inputs, [index % 3 for index in range(count)]
 
 
-@pytest.mark.parametrize(
-    ("optimizer", "device"),
-    [
-        ("sgd", "wasm"),
-        pytest.param("adamw", "wasm", marks=pytest.mark.large),
-        pytest.param("sgd", "webgpu", marks=pytest.mark.large),
-        pytest.param("adamw", "webgpu", marks=pytest.mark.large),
-    ],
-)
+@pytest.mark.large
+@pytest.mark.parametrize("device", ["wasm", "webgpu"])
+@pytest.mark.parametrize("optimizer", ["sgd", "adamw"])
 async def test_a_cnn_learns_as_in_torch(
     server: Server, chromium: Browser, chromium_with_gpu: Browser, optimizer: str, device: str
 ) -> None:

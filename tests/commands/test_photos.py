@@ -31,6 +31,7 @@ def photos(shell: Shell) -> Path:
     return folder
 
 
+@pytest.mark.large
 async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell: Shell, photos: Path) -> None:
     command = ("demo", "--model", "vit", "--data", "photos", "--labeller", "model:labeller", "--clients", "native:1")
     # A labeller with random weights is never sure.
