@@ -187,7 +187,7 @@ class RunView(RunPhase):
 
     @property
     def independent_result(self) -> ScoredRound | None:
-        """The last evaluated round of a run with a stop rule, whose result is its score on the report half."""
+        """The last evaluated round, if the run has a stop rule. Its score on the report half is the run's result."""
         if self.started is None or not self.started.config.has_stop_rule:
             return None
         newest = next(reversed(self.scored.values()), None)

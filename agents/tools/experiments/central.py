@@ -54,11 +54,6 @@ def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     return with_digest(replace(run, label=label, config=config, devices="", speed=speed, is_central=True))
 
 
-def central_runs(runs: Sequence[PlannedRun], label: str = CENTRAL) -> tuple[PlannedRun, ...]:
-    """Return the baselines of runs that differ only in their seeds."""
-    return tuple(central_run(run, label) for run in runs)
-
-
 def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> tuple[SimulatedBus, Sequence[Stored]]:
     """Simulate a baseline. Also return events with its models and the original users, to measure each of these."""
     objects = MemoryObjects()

@@ -18,7 +18,7 @@ from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.tables import ResultTable
 from fedbus.agents.tools.analysis.text_tables import TextTable
-from fedbus.agents.tools.experiments.central import central_runs
+from fedbus.agents.tools.experiments.central import central_run
 from fedbus.agents.tools.experiments.measures import FINAL, LOSS, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, checked_run
 from fedbus.agents.tools.experiments.plotted import Method
@@ -110,7 +110,7 @@ def plan_folds(
                 changes["images_per_user"] = min(max(sizes), MAX_IMAGES_PER_USER)
         fold_sources = replace(sources, users=place / USERS, held_out=None)
         run = checked_run(f"fold {number}", config.model_copy(update=changes), fold_sources, devices, speed or Speed())
-        baseline = central_runs([run], f"{CENTRAL}, {run.label}")[0] if central else None
+        baseline = central_run(run, f"{CENTRAL}, {run.label}") if central else None
         planned.append(Fold(run, tuple(sorted(map(str, group))), baseline))
         progress(number, len(groups))
     return planned

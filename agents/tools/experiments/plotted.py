@@ -110,7 +110,7 @@ def read_plotted(paths: Sequence[Path], *, short: bool = False) -> Plotted:
         short: whether a sweep file stands for its short form.
 
     Raises:
-        PlotError: the paths are none of these, or the sweep has not been simulated.
+        PlotError: the paths have no runs to draw, or the sweep has not been simulated.
         FedbusError: a file is damaged.
     """
     if all(map(is_recording_name, paths)):

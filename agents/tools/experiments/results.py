@@ -181,7 +181,7 @@ class SweepResults:
 def text_table(results: SweepResults) -> TextTable:
     """Return the table of a sweep for people. Each cell has the mean and the standard deviation of one measure.
 
-    If the sweep names ``columns``, several measures stand below each other. Otherwise, there is a row for each
+    If the sweep names ``columns``, each measure gets its own rows. Otherwise, there is a row for each
     combination of settings and a column for each measure.
     """
     sweep, finished, measures = results.sweep, results.scores.values(), results.shown

@@ -93,7 +93,7 @@ def further_measures(runs: Collection[RunScores]) -> list[Measure]:
 
 
 def deciding(runs: Collection[RunScores]) -> Measure:
-    """Return the single measure that says most about these runs: the F1 of a rare class, or else the accuracy."""
+    """Return the measure by which to rank these runs: the F1 of a rare class, or else the accuracy."""
     rare = for_rare_class(runs)
     return Measure("final", Criterion("f1", rare[0].criterion.class_name)) if rare else FINAL
 

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
-from fedbus.agents.tools.experiments.central import central_runs
+from fedbus.agents.tools.experiments.central import central_run
 from fedbus.agents.tools.experiments.planned_run import DEVICES, PlannedRun, Speed
 from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.state_file import read_state
@@ -73,7 +73,7 @@ class Side:
                 f"{self.name} has finished, and a central baseline needs the files with its data",
                 hint="name the sweep file instead of its folder, as in paper.toml:FedAvg",
             )
-        return Side(name, central_runs(self.runs, name), earlier=self.earlier)
+        return Side(name, tuple(central_run(run, name) for run in self.runs), earlier=self.earlier)
 
     def scores_by_seed(self, simulated: Mapping[str, RunScores]) -> dict[int, RunScores]:
         """Return the scores of all finished runs. ``simulated`` has those of the planned runs, by digest."""

@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, flat, nested, tables_merged
 from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
-from fedbus.agents.tools.experiments.central import central_run, central_runs
+from fedbus.agents.tools.experiments.central import central_run
 from fedbus.agents.tools.experiments.measures import Measure, measures_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
 from fedbus.bus.errors import FedbusError
@@ -269,7 +269,8 @@ def _with_central(sweep: Sweep) -> Sweep:
         labels = shared_labels(sweep, group, [dimension.name for dimension in sweep.dimensions])
         words = (in_words(each.name, label) for each, label in zip(sweep.dimensions, labels, strict=True) if label)
         name = ", ".join((CENTRAL, *words))
-        entries.append(SweepEntry(name, as_central(labels), group[0].settings, central_runs(group[0].runs, name)))
+        runs = tuple(central_run(run, name) for run in group[0].runs)
+        entries.append(SweepEntry(name, as_central(labels), group[0].settings, runs))
     return replace(sweep, entries=tuple(entries))
 
 

@@ -40,7 +40,7 @@ class Mailbox:
         self.descriptor = _nameless_file() if descriptor is None else descriptor
 
     def put(self, value: object) -> str:
-        """Replace the value. Return why there is no room for it and what to do, or else an empty text."""
+        """Replace the value. Return an error message if it does not fit, or else an empty text."""
         try:
             with open(self.descriptor, "wb", closefd=False) as file:
                 file.seek(0)
