@@ -7,7 +7,7 @@ PAGE := browser_client
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 # Some machines forbid Python to keep compiled modules, and tests start hundreds of processes.
 export PYTHONDONTWRITEBYTECODE :=
-PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/index.html $(PAGE)/viewer.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
+PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
 .PHONY: help setup setup-dev demo example table wheel client test test-docs test-large test-upgrade lint format docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
 

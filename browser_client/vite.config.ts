@@ -11,10 +11,12 @@ import { copyOrtPlugin } from './plugins/copy-ort.ts';
 import { oneFilePlugin } from './plugins/one-file.ts';
 import { patchOrtPlugin } from './plugins/patch-ort.ts';
 
-/**
- * The HTML file for each build mode other than production: the viewer for reports, and the harness for browser tests.
- */
-const PAGES: Readonly<Record<string, string>> = { viewer: 'viewer.html', harness: 'harness.html' };
+/** The HTML files of each build mode: dashboard and lesson, the viewer for reports, and the harness for browser tests. */
+const PAGES: Readonly<Record<string, string[]>> = {
+  production: ['index.html', 'lesson.html'],
+  viewer: ['viewer.html'],
+  harness: ['harness.html'],
+};
 
 export default defineConfig(({ mode }) => ({
   base: './',

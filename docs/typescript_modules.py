@@ -47,6 +47,7 @@ from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
 from fedbus.agents.runtime.run_control.settings_form import Field
 from fedbus.agents.tools.analysis.report.text import UNEVEN
 from fedbus.agents.tools.experiments.state_file import SweepState
+from fedbus.agents.tools.lesson import messages as lesson
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, NEXT_TOKEN, REGRESSION
@@ -189,6 +190,21 @@ MODULES = {
             "NOT_WANTED": ("The reason for a column that the option `without` names.", NOT_WANTED),
         },
         reads=[Entry, Report, DataSummary],
+    ),
+    "lesson": Module(
+        "The messages and limits of a lesson.",
+        constants={
+            "STEPS": ("The steps of a lesson, in order.", get_args(lesson.Step)),
+            "FEWEST_THINGS": ("Fewest things that a model learns.", lesson.FEWEST_THINGS),
+            "MOST_THINGS": ("Most things that a model learns.", lesson.MOST_THINGS),
+            "MAX_THING_NAME": ("Most characters of a thing's name.", lesson.MAX_THING_NAME),
+            "WANTED_PHOTOS": ("Photos of each thing that a phone is asked for.", lesson.WANTED_PHOTOS),
+            "MAX_PHOTOS": ("Most photos of each thing on a phone, and most test photos.", lesson.MAX_PHOTOS),
+            "CODE_DIGITS": ("Digits of the code with which phones join.", lesson.CODE_DIGITS),
+            "POLL_S": ("Seconds for which a request waits for another view.", lesson.POLL_S),
+        },
+        reads=[lesson.Seat, lesson.PhoneView, lesson.TeacherView],
+        sends={"Joining": lesson.Joining, "PhoneReport": lesson.PhoneReport, "Order": lesson.Order},
     ),
 }
 

@@ -248,6 +248,11 @@ class TaskAssigned(UserPayload):
         "raw little-endian float32: the user's state after their previous task, if the run keeps one; "
         "null: there is none yet",
     )
+    holder: Name | None = optional(
+        None,
+        "ID of the token whose client has the user's examples; only it gets the task, and the shard is a stand-in; "
+        "null: any client",
+    )
 
 
 class UpdateSubmitted(UserPayload):

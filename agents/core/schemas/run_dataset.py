@@ -38,6 +38,9 @@ class UserShard(Frozen):
     state: Annotated[Ref | RefWithin | None, BULK] = optional(
         None, "only in forked runs: the user's state in the original run, with which the first task begins"
     )
+    holder: Name | None = optional(
+        None, "only if the examples stay on a device: ID of its token. The shard is then a stand-in with one example"
+    )
 
 
 class RunDataset(Frozen):

@@ -66,7 +66,18 @@ const assign = (lease: string): void =>
   receive({
     type: 'assignment',
     lease,
-    task: { run: 'r', round: 1, user: lease, shard: REF, labels: [0], spec: REF, seed: 1, epochs: null, state: null },
+    task: {
+      run: 'r',
+      round: 1,
+      user: lease,
+      shard: REF,
+      labels: [0],
+      spec: REF,
+      seed: 1,
+      epochs: null,
+      state: null,
+      holder: null,
+    },
   });
 
 beforeEach(() => {

@@ -47,7 +47,18 @@ async function train(
 ) {
   const ref = { size: 1, sha256: 'a'.repeat(64) };
   const labels = Array<number>(examples).fill(1);
-  const task: Task = { run: 'r', round: 1, user: 'u', shard: ref, labels, spec: ref, seed: 7, epochs, state: null };
+  const task: Task = {
+    run: 'r',
+    round: 1,
+    user: 'u',
+    shard: ref,
+    labels,
+    spec: ref,
+    seed: 7,
+    epochs,
+    state: null,
+    holder: null,
+  };
   const shard = KIND.decode(shardWith('vectors', 'F32', [examples, 1], new Uint8Array(4 * examples)));
   const plain = { learning_rate: RATE, augmentations: 0, batch_size: 1, epochs: 1, kind: 'vectors' };
   const spec: TaskSpec = { ...SPEC, ...plain, ...changes };

@@ -147,7 +147,18 @@ class Setup {
     });
     const file = Buffer.concat([Buffer.alloc(8), Buffer.from(header), Buffer.alloc(labels.length)]);
     file.writeBigUInt64LE(BigInt(header.length));
-    return { run: 'r', round: 1, user: 'u', shard: this.put(file), labels, spec, seed: 1, epochs: null, state: null };
+    return {
+      run: 'r',
+      round: 1,
+      user: 'u',
+      shard: this.put(file),
+      labels,
+      spec,
+      seed: 1,
+      epochs: null,
+      state: null,
+      holder: null,
+    };
   }
 
   kinds(): string[] {

@@ -72,6 +72,7 @@ async function run(
     seed: 77,
     epochs: null,
     state: null,
+    holder: null,
   };
   const shard = KIND.decode(shardOf(IMAGES));
   const inputs = { task, spec: { ...SPEC, augmentations: 2, ...changes }, shard, base: BASE, keptValues, ...more };

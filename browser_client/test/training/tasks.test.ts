@@ -66,6 +66,7 @@ describe('a task has the same steps as in Python', () => {
       seed: example.seed,
       epochs: null,
       state: null,
+      holder: null,
     };
     const engine = new RecordingEngine(floats(example.outputs));
     const progress: TaskProgress[] = [];

@@ -19,6 +19,7 @@ export const Task = record({
   seed: integer(0, 4_294_967_295),
   epochs: optional(integer(1, 100)),
   state: optional(Ref),
+  holder: optional(text(NAME)),
 });
 export type Task = Checked<typeof Task>;
 

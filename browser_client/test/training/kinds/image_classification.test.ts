@@ -29,6 +29,7 @@ const TASK: Task = {
   seed: 77,
   epochs: null,
   state: null,
+  holder: null,
 };
 const kind = taskTypeOf({ kind: 'image-classification' })(MODEL);
 

@@ -1,0 +1,202 @@
+"""The messages between a lesson and its pages, and the limits of a lesson."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from pydantic import Field, StringConstraints
+
+from fedbus.bus.schemas.values import Frozen, Ref
+
+FEWEST_THINGS, MOST_THINGS = 2, 5
+MAX_THING_NAME = 30
+"""Maximum characters of a thing's name. Longer ones do not fit on a phone's button."""
+MAX_PHONES = 40
+WANTED_PHOTOS = 5
+"""Photos of each thing that a phone is asked for. A phone with one of each can train."""
+MAX_PHOTOS = 10
+"""Maximum photos of each thing on a phone, and test photos of each thing."""
+MAX_PHOTO_BYTES = 1 << 20
+"""Maximum bytes of a test photo. The page shrinks photos to a small part of that."""
+MAX_ROUNDS = 1_000
+CODE_DIGITS = 6
+POLL_S = 4.0
+"""Seconds for which a page's request waits for a change. The requests also show that a phone is awake."""
+
+Step = Literal["join", "photos", "train", "try", "cheat", "end"]
+Training = Literal["stopped", "once", "on"]
+"""Whether no further round starts, one does, or one after the other."""
+Cheating = Literal["none", "quiet", "loud"]
+"""Whether there are no saboteurs, they swap their labels, or they may also enlarge their updates."""
+PhoneState = Literal["away", "photos", "ready", "learning", "sent"]
+Count = Annotated[int, Field(ge=0)]
+Thing = Annotated[str, StringConstraints(strip_whitespace=True, min_length=1, max_length=MAX_THING_NAME)]
+
+
+class Joining(Frozen):
+    """A phone asks for a seat, with the code from the projector."""
+
+    code: str = Field(max_length=32)
+
+
+class Seat(Frozen):
+    """The answer to ``Joining``. The token is the phone's own, and only it opens the phone's tasks."""
+
+    token: str
+
+
+class OwnScore(Frozen):
+    """How many of a phone's photos the model of a round gets right, by their true labels."""
+
+    round: Count
+    right: Count
+    of: int = Field(ge=1, le=MOST_THINGS * MAX_PHOTOS)
+
+
+class PhoneReport(Frozen):
+    """Everything that a phone tells the lesson besides its updates. It replaces the phone's earlier report."""
+
+    photos: tuple[Annotated[int, Field(ge=0, le=MAX_PHOTOS)], ...] = Field(
+        max_length=MOST_THINGS, description="number of photos of each thing"
+    )
+    is_loaded: bool = Field(description="the phone has the model, and the features of its photos")
+    is_away: bool = Field(default=False, description="the page is hidden, for example because the phone is locked")
+    cheats: Cheating = Field(default="none", description="what a saboteur does now")
+    score: OwnScore | None = None
+
+
+class PhoneView(Frozen):
+    """What a phone shows."""
+
+    tag: str = Field(description="changes with the view; a request with this tag waits for another view")
+    animal: str
+    things: tuple[str, ...]
+    step: Step
+    is_over: bool = Field(description="the teacher has ended the lesson, so the phone deletes its photos and its token")
+    artifacts: Ref = Field(description="manifest of the model")
+    round: Count = Field(description="number of the newest model; 0 before the training")
+    model: Ref = Field(description="TaskSpec whose base model is the newest model")
+    state: PhoneState
+    sent: Count = Field(description="number of the phone's updates that have arrived")
+    update_bytes: Count
+    may_cheat: Cheating = Field(description="none, unless the phone is a saboteur")
+    loudness: float = Field(description="factor on the update of a saboteur who shouts")
+    is_defended: bool = Field(description="the newest model was made with the robust strategy")
+
+
+class PhoneDot(Frozen):
+    """A phone on the projector."""
+
+    animal: str
+    state: PhoneState
+
+
+class ShownPhoto(Frozen):
+    """A test photo, which anybody can see at ``/lesson/photos/ID``."""
+
+    id: str
+    thing: Count
+
+
+class RoundResult(Frozen):
+    """A model of the lesson. The first one is untrained."""
+
+    right: Count = Field(description="right answers for the test photos, or without any for the phones' own photos")
+    of: Count = Field(description="number of these photos; 0 until a phone has reported")
+    guesses: tuple[Count, ...] = Field(description="the predicted thing for each test photo")
+    changes: tuple[float, ...] = Field(description="L2 norm of each update, in ascending order and so without names")
+    cheating: Cheating = Field(description="the worst that a phone did in this round")
+    is_defended: bool
+
+
+class Deleted(Frozen):
+    """What the laptop has deleted at the end of a lesson."""
+
+    phones: Count
+    updates: Count
+    models: Count
+    test_photos: Count
+    bytes: Count = Field(description="size of the deleted folder")
+
+
+class TeacherView(Frozen):
+    """What the projector shows."""
+
+    tag: str = Field(description="changes with the view; a request with this tag waits for another view")
+    addresses: tuple[str, ...] = Field(
+        description="URLs for phones without the code, the likeliest first; none if only the laptop can reach the page"
+    )
+    code: str = Field(description="a phone joins at an address followed by this code")
+    things: tuple[str, ...] = Field(description="empty until the teacher opens the lesson")
+    step: Step
+    is_over: bool = Field(description="the lesson is being deleted")
+    phones: tuple[PhoneDot, ...]
+    photos: tuple[Count, ...] = Field(description="number of photos of each thing on all phones")
+    test_photos: tuple[ShownPhoto, ...]
+    rounds: tuple[RoundResult, ...]
+    training: Training
+    is_in_round: bool
+    problem: str = Field(description="why the training does not advance, and what to do; empty if it does")
+    cheating: Cheating
+    saboteurs: Count = Field(description="number of saboteurs, or of those that would be chosen; 0: too few phones")
+    shouting: Count = Field(description="number of saboteurs who shout")
+    revealed: tuple[str, ...] = Field(description="the saboteurs' animals, only in the step end")
+    loudness: float
+    is_defended: bool
+    update_bytes: Count
+    deleted: Deleted | None = Field(description="set between the end of a lesson and the opening of the next")
+
+
+class OpenLesson(Frozen):
+    """Open the lesson. Until a phone has a photo, this can be repeated to correct the things."""
+
+    type: Literal["open"] = "open"
+    things: tuple[Thing, ...] = Field(min_length=FEWEST_THINGS, max_length=MOST_THINGS)
+
+
+class GoToStep(Frozen):
+    """Show another step on the projector and on all phones. The step end stops the training."""
+
+    type: Literal["step"] = "step"
+    step: Step
+
+
+class SetTraining(Frozen):
+    """Start or stop the training. A round that has begun is completed."""
+
+    type: Literal["train"] = "train"
+    training: Training
+
+
+class SetCheating(Frozen):
+    """Choose saboteurs secretly, let them shout, or make them honest again."""
+
+    type: Literal["cheat"] = "cheat"
+    cheating: Cheating
+
+
+class SetDefence(Frozen):
+    """Switch between the average and the robust strategy, from the next round on."""
+
+    type: Literal["defend"] = "defend"
+    is_defended: bool
+
+
+class RemovePhoto(Frozen):
+    """Delete a test photo."""
+
+    type: Literal["remove"] = "remove"
+    photo: str = Field(max_length=64)
+
+
+class EndLesson(Frozen):
+    """End the lesson and delete everything. The page cannot be reached for some seconds."""
+
+    type: Literal["end"] = "end"
+
+
+Order = Annotated[
+    OpenLesson | GoToStep | SetTraining | SetCheating | SetDefence | RemovePhoto | EndLesson,
+    Field(discriminator="type"),
+]
+"""A button of the teacher."""

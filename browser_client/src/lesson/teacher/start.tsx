@@ -1,0 +1,4 @@
+/** Start the page. */
+export function start(root: HTMLElement): void {
+  root.textContent = 'teacher';
+}
