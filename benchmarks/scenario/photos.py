@@ -1,12 +1,14 @@
 """Make photos for the benchmark: things that Tux Paint shows, in front of Debian's wallpapers.
 
 ``python -m benchmarks.scenario.photos FOLDER`` needs the packages in ``PACKAGES``. Their pictures are not part of this
-repository. Each photo shows one of about 280 photographed things, at another place, size and angle.
+repository. Each photo shows one of about 280 photographed things, at another place, size and angle. ``photos_of``
+returns photos as pupils take them in a lesson.
 """
 
 from __future__ import annotations
 
 import argparse
+import io
 from functools import cache
 from pathlib import Path
 
@@ -26,18 +28,50 @@ SIDE = 320
 """Height and width of the photos, in pixels. Models for 224 pixels scale them down."""
 SMALLEST = 600
 """Smallest side of a wallpaper. Smaller pictures are previews."""
+KINDS = {
+    "apple": "food/fruit/apple_*",
+    "ball": "sports/*ball sports/soccer",
+    "car": "vehicles/auto/* vehicles/emergency/sedan_police",
+    "coin": "symbols/money/*/coins/*",
+    "cup": "household/dishes/mug household/dishes/glass household/dishes/pitcher_small household/dishes/teapot",
+    "flower": "plants/flowers/*",
+    "guitar": "hobbies/music/string/guitar*",
+    "hat": "clothes/hats/* clothes/t_baseballcap",
+    "pen": "household/arttools/highlighter household/arttools/pen_dryerase household/tools/paintbrush_large",
+    "shirt": "clothes/t_*shirt clothes/t_jacket",
+    "wrench": "household/tools/wrench* household/tools/plyers",
+}
+"""Things of which Tux Paint has at least three different objects, with the patterns of their files."""
 
 
 def things() -> list[Path]:
     """Return the photographed things, each as a picture with a transparent background."""
     found = (path for folder in SHOWN for path in (THINGS / folder).rglob("*.png"))
-    return sorted(path for path in found if not DRAWN & set(path.parts))
+    return _installed(sorted(path for path in found if not DRAWN & set(path.parts)))
 
 
+def objects_of(kind: str) -> list[Path]:
+    """Return the different objects of one of the ``KINDS``."""
+    found = (path for pattern in KINDS[kind].split() for path in THINGS.glob(f"{pattern}.png"))
+    return _installed(sorted(path for path in found if not path.stem.endswith("_mirror")))
+
+
+@cache
 def wallpapers() -> list[Path]:
     """Return the wallpapers that are large enough."""
     found = (path for folder in WALLPAPERS for path in folder.rglob("*") if path.suffix in (".jpg", ".png"))
-    return sorted({path.resolve() for path in found if min(Image.open(path).size) >= SMALLEST})
+    return _installed(sorted({path.resolve() for path in found if _shorter_side(path) >= SMALLEST}))
+
+
+def _shorter_side(path: Path) -> int:
+    with Image.open(path) as picture:
+        return min(picture.size)
+
+
+def _installed(pictures: list[Path]) -> list[Path]:
+    if not pictures:
+        raise SystemExit(f"the photos are made from Debian's packages: apt-get install {' '.join(PACKAGES)}")
+    return pictures
 
 
 @cache
@@ -47,28 +81,47 @@ def _wallpaper(path: Path) -> Image.Image:
     return picture
 
 
-def photo(thing: Path, behind: Path, random: np.random.Generator) -> Image.Image:
-    """Return a photo of a thing in front of a part of a wallpaper."""
+def photo(
+    thing: Path, behind: Path, random: np.random.Generator, *, tilt: float = 10, smallest: float = 0.7
+) -> Image.Image:
+    """Return a photo of a thing in front of a part of a wallpaper.
+
+    The thing is turned by up to ``tilt`` degrees, and spans at least the fraction ``smallest`` of the photo.
+    """
     wallpaper = _wallpaper(behind)
     side = int(min(wallpaper.size) * random.uniform(0.5, 1))
     left, top = (int(random.integers(0, extent - side + 1)) for extent in wallpaper.size)
     picture = wallpaper.crop((left, top, left + side, top + side)).resize((SIDE, SIDE))
     picture = picture.filter(ImageFilter.GaussianBlur(BLUR))
-    shown = Image.open(thing).convert("RGBA").rotate(random.uniform(-10, 10), Image.Resampling.BICUBIC, expand=True)
+    shown = Image.open(thing).convert("RGBA").rotate(random.uniform(-tilt, tilt), Image.Resampling.BICUBIC, expand=True)
     shown = shown.crop(shown.getbbox())
-    factor = SIDE * random.uniform(0.7, 1) / max(shown.size)
+    factor = SIDE * random.uniform(smallest, 1) / max(shown.size)
     shown = shown.resize((max(1, int(shown.width * factor)), max(1, int(shown.height * factor))))
     left, top = (int(random.integers(0, SIDE - extent + 1)) for extent in shown.size)
     picture.paste(shown, (left, top), shown)
     return ImageEnhance.Brightness(picture).enhance(random.uniform(0.8, 1.2))
 
 
+def photos_of(kind: str, count: int, *, phone: int, objects: slice = slice(None)) -> list[bytes]:
+    """Return JPEG photos that one phone takes of one of the ``KINDS``. The same arguments give the same photos.
+
+    Each phone has one object of each kind and one wallpaper, as a pupil has one cup and one desk. The photos differ in
+    the object's place, size and angle. ``objects`` selects the objects that phones can have.
+    """
+    choices = objects_of(kind)[objects]
+    behind = wallpapers()[np.random.default_rng(phone).integers(len(wallpapers()))]
+    random = np.random.default_rng([phone, *kind.encode()])
+    thing = choices[random.integers(len(choices))]
+    files = [io.BytesIO() for _ in range(count)]
+    for file in files:
+        photo(thing, behind, random, tilt=45, smallest=0.5).save(file, "JPEG", quality=90)
+    return [file.getvalue() for file in files]
+
+
 def write_photos(folder: Path, count: int, *, seed: int = 0) -> None:
     """Write ``count`` photos into a folder. Every thing is shown about equally often."""
     random = np.random.default_rng(seed)
     shown, behind = things(), wallpapers()
-    if not shown or not behind:
-        raise SystemExit(f"the photos are made from Debian's packages: apt-get install {' '.join(PACKAGES)}")
     folder.mkdir(parents=True, exist_ok=True)
     order = np.concatenate([random.permutation(len(shown)) for _ in range(-(-count // len(shown)))])[:count]
     for number, index in enumerate(order):
