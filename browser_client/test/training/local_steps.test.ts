@@ -62,7 +62,16 @@ describe('the methods of clients compute the same bits as in Python', () => {
     const spec = parseJson(JSON.stringify(example.spec), TaskSpec, 'spec');
     const kind = taskTypeOf(spec)(example.model);
     const ref = { size: 1, sha256: 'a'.repeat(64) };
-    const task: Task = { run: 'r', round: 1, user: 'u', shard: ref, spec: ref, state: null, ...example.task };
+    const task: Task = {
+      run: 'r',
+      round: 1,
+      user: 'u',
+      shard: ref,
+      spec: ref,
+      state: null,
+      holder: null,
+      ...example.task,
+    };
     const engine = new EngineWithTargets(floats(example.targets));
     const inputs = {
       task,

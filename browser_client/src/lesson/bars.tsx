@@ -1,0 +1,84 @@
+/** The parts with which a person tries a model: a button for photos, the photo, and a bar for each thing. */
+import type { JSX } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
+import type { Guess } from '../training/own_examples';
+import './bars.css';
+
+interface ButtonProps {
+  readonly text: string;
+  /** The name for screen readers, if the text does not tell the button from others. */
+  readonly name?: string;
+  /** Whether a phone opens its camera, or lets the person choose one or several existing photos. */
+  readonly source: 'camera' | 'one' | 'several';
+  readonly isQuiet?: boolean;
+  readonly onChoose: (files: readonly File[]) => void;
+}
+
+export function PhotoButton({ text, name = text, source, isQuiet = false, onChoose }: ButtonProps): JSX.Element {
+  const choose = (input: HTMLInputElement): void => {
+    const files = [...(input.files ?? [])];
+    // Otherwise the browser ignores a second choice of the same file.
+    input.value = '';
+    if (files.length > 0) onChoose(files);
+  };
+  return (
+    <label class={isQuiet ? 'button photo-button quiet' : 'button photo-button'}>
+      {text}
+      <input
+        type="file"
+        class="unseen"
+        accept="image/*"
+        aria-label={name}
+        multiple={source === 'several'}
+        {...(source === 'camera' && { capture: 'environment' })}
+        onChange={(event) => choose(event.currentTarget)}
+      />
+    </label>
+  );
+}
+
+/** A square photo, `side` pixels wide. It is a canvas, because the content policy forbids images from memory. */
+export function Picture({ photo, name, side }: { photo: Blob; name: string; side: number }): JSX.Element {
+  const canvas = useRef<HTMLCanvasElement>(null);
+  useEffect(() => {
+    let isShown = true;
+    void createImageBitmap(photo).then((bitmap) => {
+      if (isShown) canvas.current?.getContext('2d')!.drawImage(bitmap, 0, 0, side, side);
+      bitmap.close();
+    });
+    return () => void (isShown = false);
+  }, [photo]);
+  return <canvas ref={canvas} class="picture" width={side} height={side} role="img" aria-label={name} />;
+}
+
+interface BarsProps {
+  /** A square photo, as `shrunk` returns it. */
+  readonly photo: Blob;
+  readonly things: readonly string[];
+  /** The model's guesses, the best first. Null while it computes. */
+  readonly guesses: readonly Guess[] | null;
+}
+
+/** A photo with the model's answer, and its probability for each thing. */
+export function Bars({ photo, things, guesses }: BarsProps): JSX.Element {
+  const best = guesses?.[0]?.index;
+  return (
+    <div class="tried">
+      <Picture photo={photo} name="Your new photo" side={256} />
+      <p role="status" aria-label="Answer">
+        {best === undefined ? 'The model is looking …' : 'The model says: '}
+        {best !== undefined && <bdi>{things[best]}</bdi>}
+      </p>
+      <ul aria-label="How sure the model is">
+        {things.map((thing, at) => {
+          const percent = Math.round(100 * (guesses?.find(({ index }) => index === at)?.share ?? 0));
+          return (
+            <li key={at} style={{ '--here': `var(--run-${at})`, '--share': `${percent}%` }}>
+              <bdi>{thing}</bdi> <span>{guesses && `${percent}%`}</span>
+            </li>
+          );
+        })}
+      </ul>
+    </div>
+  );
+}
