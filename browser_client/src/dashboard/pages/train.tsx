@@ -1,7 +1,6 @@
 /** Train in this tab: start and pause it, watch its current task, and see which data it sends. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { encode } from 'uqr';
 import { GatewayError, openRuns } from '../../gateway/api';
 import type { ActiveTask, ClientView } from '../../gateway/client';
 import { type Checked, integer, record, text } from '../../schemas/checks';
@@ -13,6 +12,7 @@ import { byteSize, percent, toDecimals } from '../format';
 import { metricOf } from '../metric';
 import { Banner, Bar, Card, Chip, Figure, Heading, Link, Problem } from '../parts/elements';
 import { Gallery } from '../parts/gallery';
+import { QrCode } from '../parts/qr_code';
 
 export function TrainPage(): JSX.Element {
   const model = useModel();
@@ -265,17 +265,5 @@ function Invitation(): JSX.Element {
       )}
       <Problem>{problem}</Problem>
     </Card>
-  );
-}
-
-/** Draw dark on light even in the dark colour scheme, because cameras expect that. */
-function QrCode({ text: shown }: { text: string }): JSX.Element {
-  const { data, size } = encode(shown, { border: 2 });
-  const path = data.flatMap((row, y) => row.flatMap((dark, x) => (dark ? [`M${x} ${y}h1v1h-1z`] : []))).join('');
-  return (
-    <svg class="qr" viewBox={`0 0 ${size} ${size}`} role="img" aria-label="QR code of the link">
-      <rect width={size} height={size} fill="#fff" />
-      <path d={path} fill="#000" />
-    </svg>
   );
 }
