@@ -131,9 +131,9 @@ class TaskPool:
         self._assign_kept(now)
         self._continue()
 
-    def able(self, key: TaskKey, now: float) -> set[str]:
+    def able(self, task: TaskAssigned, now: float) -> set[str]:
         """Return the clients that can probably do the task."""
-        return self.scheduler.able(key, self._deadlines.usual_timeout_s(key), now)
+        return self.scheduler.able(task, self._deadlines.usual_timeout_s(key_of(task)), now)
 
     def may_bring(self, client: str, lease: str) -> bool:
         """Return whether to verify a lease that a ``hello`` names.
@@ -311,7 +311,7 @@ class TaskPool:
             suitable = (
                 (client, eligibility)
                 for client, eligibility in waiting
-                if eligibility >= required and self.scheduler.may_join(key, client, required)
+                if eligibility >= required and self.scheduler.may_join(_task_in(delivery), client, required)
             )
             if (taker := next(suitable, None)) is None:
                 continue
@@ -346,7 +346,8 @@ class TaskPool:
             for delivery in left:
                 task = _task_in(delivery)
                 # Only a fetch disconnects the clients that are too old for a run, and only if its start was read.
-                if keeps and task.run in self._runs:
+                # A kept task for an absent device would block the tasks of its run behind it.
+                if keeps and task.run in self._runs and task.holder is None:
                     self._kept.add(key_of(task), delivery, now)
                 else:
                     self._effects.add(ReturnTask(delivery, RETURN_EVERY_S if keeps else 0.0))
@@ -370,7 +371,7 @@ class TaskPool:
         if not holders:
             # While a run has tasks without a client, its clients must not back up tasks that merely take long.
             self.scheduler.open_task(queues[task.run], now)
-        if (choice := self.scheduler.choose(key, queues[task.run])) is not None:
+        if (choice := self.scheduler.choose(task, queues[task.run])) is not None:
             if (older := choice.instead_of) is not None:
                 self.returned += 1
                 self._end(older, None)

@@ -9,7 +9,7 @@ A client's capacity and rank depend on its faults and on the speed of its device
 accepted update since it last exceeded a timeout.
 
 A client *takes* the tasks of a run unless its token is for another run, it has refused the run, or the run is
-protected and the client cannot mask.
+protected and the client cannot mask. A task whose examples stay on a device goes only to the token that it names.
 """
 
 from __future__ import annotations
@@ -24,10 +24,11 @@ from math import floor, inf, log2
 from statistics import median
 
 from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession
-from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS, Lease, LeaseTable, TaskKey
+from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS, Lease, LeaseTable, TaskKey, key_of
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, ProtocolError
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.task_deadlines import DeclinedTasks
+from fedbus.agents.core.schemas.events import TaskAssigned
 
 REMEMBERED = 4096
 """Maximum number of clients, and of tokens, whose faults are remembered. The entry with the oldest change is forgotten
@@ -355,9 +356,14 @@ class TaskScheduler:
             return Eligibility.IDLE
         return Eligibility.PROVEN if self._replaceable(holders) is not None else Eligibility.NONE
 
-    def may_join(self, key: TaskKey, client: str, required: Eligibility) -> bool:
-        """Return False if the client has the task, does not take its run, or would back up a task that it declined."""
-        if not self._takes(client, key[0]) or any(lease.record.client == client for lease in self._leases.holders(key)):
+    def _takes_task(self, client: str, task: TaskAssigned) -> bool:
+        connection = self._clients.get(client)
+        return connection is not None and task.holder in (None, connection.token) and self._takes(client, task.run)
+
+    def may_join(self, task: TaskAssigned, client: str, required: Eligibility) -> bool:
+        """Return False if the client has the task, does not take it, or would back up a task that it declined."""
+        holders = self._leases.holders(key := key_of(task))
+        if not self._takes_task(client, task) or any(lease.record.client == client for lease in holders):
             return False
         return required is Eligibility.ANY or not self._declined.by(key, client)
 
@@ -375,7 +381,7 @@ class TaskScheduler:
         slowness = self._speeds.halvings(connection.speed)
         return not self._is_proven(client), faults, len(self._leases.of_client(client)), slowness
 
-    def choose(self, key: TaskKey, queue: RankedQueue) -> ScheduledTask | None:
+    def choose(self, task: TaskAssigned, queue: RankedQueue) -> ScheduledTask | None:
         """Remove the best client for the task from the queue and return it; None if no client may get the task.
 
         The order is: has not declined the task, is proven, has another token than the task's other clients, fewer
@@ -384,9 +390,9 @@ class TaskScheduler:
         Args:
             queue: the result of ``ranked_queue`` for this run and fetch.
         """
-        holders = self._leases.holders(key)
-        has_history = holders or self._declined.client_count(key)
-        client = self._choose_for(key, holders) if has_history else queue.next(self._rank)
+        holders = self._leases.holders(key := key_of(task))
+        is_for_some = holders or self._declined.client_count(key) or task.holder
+        client = self._choose_for(task, holders) if is_for_some else queue.next(self._rank)
         if client is None or (connection := self._clients.get(client)) is None:
             return None
         places = self._places[client]
@@ -395,12 +401,12 @@ class TaskScheduler:
             del self._places[client], self._since[client]
         return ScheduledTask(connection, self._replaceable(holders) if len(holders) == MOST_HOLDERS else None)
 
-    def _choose_for(self, key: TaskKey, holders: Sequence[Lease]) -> str | None:
-        """Return the best client for a task that other clients have, or that some have declined."""
+    def _choose_for(self, task: TaskAssigned, holders: Sequence[Lease]) -> str | None:
+        """Return the best client for a task that other clients have, that some have declined, or that names a token."""
         best: tuple[tuple[int, ...], str] | None = None
-        required = self.required(key)
+        required = self.required(key := key_of(task))
         for client, eligibility in dict.fromkeys(self.waiting()):
-            if eligibility < required or not self.may_join(key, client, required):
+            if eligibility < required or not self.may_join(task, client, required):
                 continue
             connection, usual = self._clients.get(client), self._rank(client)
             if connection is None or usual is None:
@@ -413,7 +419,7 @@ class TaskScheduler:
                 break
         return None if best is None else best[1]
 
-    def able(self, key: TaskKey, timeout_s: float, now: float) -> set[str]:
+    def able(self, task: TaskAssigned, timeout_s: float, now: float) -> set[str]:
         """Return the clients that can probably do the task: they work on tasks in time, or wait and may get one.
 
         The gateway abandons a task only after all these clients have declined it. Clients that take tasks and do
@@ -421,12 +427,12 @@ class TaskScheduler:
         the fifth time (``task_deadlines.MIN_DECLINES``), only clients with an accepted update in the last ``timeout_s``
         seconds count.
         """
-        only_active = self._declined.enough_for_s(key, now) >= timeout_s
+        only_active = self._declined.enough_for_s(key_of(task), now) >= timeout_s
         able = set()
         for client, _ in self._clients:
             held = self._leases.of_client(client)
             in_time = all(lease.committing or not lease.overdue for lease in held)
-            if not in_time or not self._takes(client, key[0]):
+            if not in_time or not self._takes_task(client, task):
                 continue
             if not (held or (client in self._since and self._has_capacity(client))):
                 continue

@@ -219,7 +219,7 @@ class Updates:
         """Count a fault of the client. Return its task to the broker, or abandon the task if no client can do it."""
         self._pool.reputation.record_fault(lease.record.client, lease.record.token)
         declined = self._pool.declined
-        delay_s = declined.decline(lease.key, lease.record.client, self._pool.able(lease.key, now), now)
+        delay_s = declined.decline(lease.key, lease.record.client, self._pool.able(lease.record.task, now), now)
         if delay_s is None:
             reason = (
                 f"{declined.client_count(lease.key)} clients cannot do the task, and no other client does: {reason}"

@@ -202,6 +202,7 @@ class RunState:
     problem: str = ""
     states: UserStates = field(default_factory=UserStates, repr=False)
     budget: PrivacyBudget | None = field(default=None, repr=False)
+    _holders: dict[str, str] = field(default_factory=dict, repr=False)
     _selected: dict[tuple[int, int], tuple[str, ...]] = field(default_factory=dict, repr=False)
     _next_round: int = field(default=1, repr=False)
     _busy: BusyUsers | None = field(default=None, repr=False)
@@ -233,6 +234,7 @@ class RunState:
     def read_users(self, dataset: RunDataset) -> None:
         """Read the users from the run's dataset, without validating the run's settings."""
         self.users = tuple(user.user for user in dataset.users)
+        self._holders = {user.user: user.holder for user in dataset.users if user.holder is not None}
         self.states.begin(dataset.states)
 
     def fold(self, stored: Stored) -> None:
@@ -440,6 +442,7 @@ class RunState:
             seed=self._seed(user, planned.round),
             epochs=epochs,
             state=self.states.of(user),
+            holder=self._holders.get(user),
         )
 
     def _seed(self, user: str, number: int) -> int:

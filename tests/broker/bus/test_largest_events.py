@@ -130,6 +130,7 @@ FIELDS: dict[str, Any] = {
     "forked_from": events.ForkedFrom(run=NAME, round=10_000, earlier_rounds=1_000_000, server_state=REF),
     "epochs": 100,
     "state": REF,
+    "holder": NAME,
     "base_halves": results.Halves(selection=SCORE, report=SCORE),
     "updated_halves": results.Halves(selection=SCORE, report=SCORE),
     "helper": NAME,

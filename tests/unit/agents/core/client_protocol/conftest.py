@@ -84,12 +84,13 @@ class Driver:
         engine: str = "test",
         protection: bool = False,
         run: str | None = None,
+        token: str = "token",
     ) -> ClientSession:
         """Connect a client with a valid token, for all runs or only for ``run``."""
         connection = self.core.presence.connected(address)
         hello = Hello(protocol=1, client=name, engine=engine, resume=resume, speed=speed, protection=protection)
         self.core.frame_received(connection, hello.model_dump_json(), at)
-        self.core.presence.admitted(connection, hello, Grant("token", "train", run=run), at, brought)
+        self.core.presence.admitted(connection, hello, Grant(token, "train", run=run), at, brought)
         return connection
 
     def send(self, connection: ClientSession, message: Frozen | bytes, now: float = NOW) -> None:

@@ -66,3 +66,21 @@ def test_open_tasks_of_other_runs_do_not_keep_a_client_from_backing_up(waiting: 
     waiting.deliver(0, now=NOW + IDLE_S)
     waiting.core.tick(NOW + IDLE_S)
     assert waiting.core.pool.scheduler.waiting() == [("visitor", Eligibility.IDLE), ("other", Eligibility.ANY)]
+
+
+def test_a_task_with_a_holder_goes_only_to_that_token_and_an_absent_holder_delays_no_other(driver: Driver) -> None:
+    for name in ("stranger", "awake"):
+        driver.send(driver.connect(name, token=name), Ready())
+    tasks = [assigned(name).model_copy(update={"holder": name}) for name in ("locked", "awake")]
+    locked, awake = (Delivery(driver.publish(task)) for task in tasks)
+    driver.effects()
+
+    driver.core.fetched([locked, awake], NOW)
+
+    done = driver.effects()
+    sent = [each for each in done if isinstance(each, effects.SendMessage) and isinstance(each.message, Assignment)]
+    assert [(each.connection.client, each.message.task.user) for each in sent] == [("awake", "awake")]
+    assert effects.ReturnTask(locked, RETURN_EVERY_S) in done
+    pool = driver.core.pool
+    assert (pool.able(tasks[0], NOW), pool.able(tasks[1], NOW)) == (set(), {"awake"})
+    assert not pool.scheduler.may_join(tasks[1], "stranger", Eligibility.ANY)

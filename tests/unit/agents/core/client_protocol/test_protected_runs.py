@@ -69,7 +69,7 @@ def test_a_refusal_of_a_run_counts_against_nobody_and_ends_the_clients_tasks_of_
     assert driver.only(effects.ReturnTask).delay_s == 0
     assert (pool.reputation.faults("careful", "token"), pool.declined.client_count(("run", 1, "u0"))) == (0, 0)
     driver.send(careful, Ready())
-    assert (pool.scheduler.fetch_count(), pool.able(("run", 1, "u0"), NOW)) == (0, set())
+    assert (pool.scheduler.fetch_count(), pool.able(assigned("u0"), NOW)) == (0, set())
     driver.send(driver.connect("other"), Ready())
     driver.deliver(0, 1, attempt=2)
     assert takers(driver) == [("other", "run")]
