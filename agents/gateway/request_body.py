@@ -26,7 +26,7 @@ class Body(BaseModel):
     model_config = ConfigDict(extra="forbid")
 
 
-T = TypeVar("T", bound=Body)
+T = TypeVar("T", bound=BaseModel)
 
 
 async def read_body(request: Request, model: type[T]) -> T:

@@ -10,9 +10,6 @@ line.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import ipaddress
-import re
 import socket
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, replace
@@ -33,7 +30,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError
 from fedbus.agents.gateway.request_body import Body, OrderError, read_body
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.machine import is_loopback, network_addresses
 from fedbus.agents.runtime.run_control.from_run import check_held_back
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFileError
@@ -56,11 +53,7 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 
-POST_PATHS = re.compile(
-    r"/runs|/runs/check|/runs/[^/]+/(rounds|cancel|end)|/invitations|/data|/data/[^/]+/(files|prepare|delete)"
-    r"|/helpers/[^/]+/(statements|checks|sums)"
-)
-"""The only paths that support POST. ``end`` is an earlier name of ``cancel``."""
+Handler = Callable[[Request], Awaitable[Response]]
 INVITED_CLIENTS, INVITED_H = 20, 12
 """Number of devices and hours for which an invitation is valid: a class or a workshop, for one day."""
 
@@ -204,21 +197,6 @@ class RunControl:
             {"url": f"{address}#/train?token={token}", "hours": INVITED_H, "clients": INVITED_CLIENTS}, 201
         )
 
-    def reporting_errors(
-        self, handler: Callable[[Request], Awaitable[Response]]
-    ) -> Callable[[Request], Awaitable[Response]]:
-        """Wrap a handler so that a ``FedbusError`` becomes a response with its message and code."""
-
-        async def handled(request: Request) -> Response:
-            try:
-                return await handler(request)
-            except FedbusError as error:
-                hint = f" ({error.hint})" if error.hint else ""
-                status = 404 if isinstance(error, RunUnknownError | DataUnknownError) else 400
-                return PlainTextResponse(f"{error.message}{hint} [{error.code}]\n", status)
-
-        return handled
-
     def _problem_of_name(self, name: str) -> str:
         try:
             valid_token(name or "any")
@@ -281,6 +259,20 @@ class RunControl:
             return await work(bus)
 
 
+def reporting_errors(handler: Handler) -> Handler:
+    """Wrap a handler so that a ``FedbusError`` becomes a response with its message and code."""
+
+    async def handled(request: Request) -> Response:
+        try:
+            return await handler(request)
+        except FedbusError as error:
+            hint = f" ({error.hint})" if error.hint else ""
+            status = 404 if isinstance(error, RunUnknownError | DataUnknownError) else 400
+            return PlainTextResponse(f"{error.message}{hint} [{error.code}]\n", status)
+
+    return handled
+
+
 def may_manage_runs(broker: BusSettings, gateway: GatewaySettings) -> bool:
     """Return whether a gateway can publish as the operator: it has the login, or the broker has no roles."""
     return gateway.operator_password is not None or (broker.user in (None, OPERATOR) and broker.creds is None)
@@ -302,16 +294,5 @@ def reachable(address: str, listens_on: str) -> str:
             "only this machine can reach the gateway", hint="let it listen for others, too: fedbus up --host 0.0.0.0"
         )
     port = f":{parts.port}" if parts.port else ""
-    return f"{parts.scheme}://{_lan_address(listens_on)}{port}{parts.path}"
-
-
-def _lan_address(listens_on: str) -> str:
-    """Return this machine's address in its network, or its host name if it has no such address."""
-    with contextlib.suppress(ValueError):
-        if not ipaddress.ip_address(listens_on).is_unspecified:
-            return listens_on
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, contextlib.suppress(OSError):
-        # Connecting a UDP socket sends nothing, but chooses the local address. 192.0.2.1 is reserved for documentation.
-        probe.connect(("192.0.2.1", 9))
-        return str(probe.getsockname()[0])
-    return socket.gethostname()
+    host = next(iter(network_addresses(listens_on)), socket.gethostname())
+    return f"{parts.scheme}://{host}{port}{parts.path}"

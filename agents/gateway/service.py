@@ -17,7 +17,7 @@ from fedbus.agents.gateway.data_control import DataControl
 from fedbus.agents.gateway.run_control import may_manage_runs
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import limited_protocols
-from fedbus.agents.gateway.web import application
+from fedbus.agents.gateway.web import Routing, application
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -43,7 +43,7 @@ async def serve(bus: Bus, stop: asyncio.Event) -> None:
 
 
 @contextlib.asynccontextmanager
-async def running_gateway(bus: Bus, settings: GatewaySettings) -> AsyncIterator[str]:
+async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing | None = None) -> AsyncIterator[str]:
     """Run a gateway within the block, and yield its base URL without a trailing slash.
 
     Raises:
@@ -58,7 +58,7 @@ async def running_gateway(bus: Bus, settings: GatewaySettings) -> AsyncIterator[
     with listening(settings.host, settings.port, scheme="https" if tls else "http", hint=hint) as listener:
         driver = CoreDriver(bus, settings)
         data = DataControl(settings, may_manage_runs=may_manage_runs(bus.connection.settings, settings))
-        app = application(driver, data, stop)
+        app = application(driver, data, stop, routing)
         async with (
             driver,
             data.running(),

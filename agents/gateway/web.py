@@ -8,7 +8,7 @@ import logging
 import os
 import re
 import socket
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
@@ -33,7 +33,7 @@ from fedbus.agents.gateway.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.objects import Objects
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.privacy_audits import PrivacyAudits
-from fedbus.agents.gateway.run_control import POST_PATHS, RunControl
+from fedbus.agents.gateway.run_control import Handler, RunControl, reporting_errors
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.websocket import ClientSocket
 from fedbus.agents.runtime.machine import is_loopback
@@ -97,7 +97,7 @@ class HostGuard:
     """
 
     def __init__(
-        self, app: ASGIApp, names: Iterable[str], post_paths: re.Pattern[str], *, is_open: Callable[[], bool]
+        self, app: ASGIApp, names: Iterable[str], post_paths: Sequence[re.Pattern[str]], *, is_open: Callable[[], bool]
     ) -> None:
         self._is_open = is_open
         self._post_paths = post_paths
@@ -118,7 +118,8 @@ class HostGuard:
             log.info("refused a request: %s", escaped(error.message))
             response: Response = PlainTextResponse(f"{error.message} ({error.hint}) [{error.code}]\n", 421)
         else:
-            methods = (*METHODS, "POST") if self._post_paths.fullmatch(scope["path"]) else METHODS
+            takes_post = any(path.fullmatch(scope["path"]) for path in self._post_paths)
+            methods = (*METHODS, "POST") if takes_post else METHODS
             if scope["type"] != "http" or scope["method"] in methods or is_preflight(scope):
                 await self._app(scope, receive, send)
                 return
@@ -270,7 +271,11 @@ def _transport_security(settings: GatewaySettings) -> dict[str, str]:
     return {"Strict-Transport-Security": f"max-age={settings.hsts_s}"}
 
 
-def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> ASGIApp:
+Routing = Callable[[CoreDriver, list[BaseRoute]], list[BaseRoute]]
+"""A function that gets the gateway's usual routes, and returns those to serve."""
+
+
+def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, routing: Routing | None = None) -> ASGIApp:
     """Return the application; ``stop`` ends its event feeds, which would otherwise keep the server from stopping."""
     settings = driver.settings
 
@@ -283,7 +288,7 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
     feed = EventFeed(driver, stop)
     run_control = RunControl(driver, data.folder)
     helpers = HelperPaths(driver, stop)
-    audits = run_control.reporting_errors(PrivacyAudits(driver.bus))
+    audits = reporting_errors(PrivacyAudits(driver.bus))
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
@@ -323,10 +328,10 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
     if (settings.static_dir / "index.html").is_file():
         dashboard = Mount("/", DashboardFiles(directory=settings.static_dir, html=True))
 
-    def control(path: str, handler: Callable[[Request], Awaitable[Response]], method: str = "POST") -> Route:
-        return Route(path, guard("admin", endpoint(run_control.reporting_errors(handler))), methods=[method])
+    def control(path: str, handler: Handler, method: str = "POST") -> Route:
+        return Route(path, guard("admin", endpoint(reporting_errors(handler))), methods=[method])
 
-    def of_helper(path: str, handler: Callable[[Request], Awaitable[Response]], method: str = "POST") -> Route:
+    def of_helper(path: str, handler: Handler, method: str = "POST") -> Route:
         return Route(f"/helpers/{{helper}}/{path}", guard("help", endpoint(for_helper(handler))), methods=[method])
 
     routes = [
@@ -365,7 +370,9 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event) -> A
         Route("/runs/{run}/scaling", guard("train", endpoint(standardisation), one_run=True)),
         dashboard,
     ]
+    routes = routing(driver, routes) if routing else routes
+    post_paths = [route.path_regex for route in routes if isinstance(route, Route) and "POST" in (route.methods or ())]
     headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | _transport_security(settings)
     names = _own_names(settings.host, settings.hosts)
     shared = CrossOrigin(Starlette(routes=routes), origins, package.is_public)
-    return WithHeaders(HostGuard(shared, names, POST_PATHS, is_open=is_open), headers, package.is_public)
+    return WithHeaders(HostGuard(shared, names, post_paths, is_open=is_open), headers, package.is_public)

@@ -33,7 +33,7 @@ from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import package
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.payload import OPERATOR, SITE
+from fedbus.bus.schemas.payload import GATEWAY, OPERATOR, SITE
 
 GATEWAY_READY_S = 60.0
 """Seconds in which the gateway must start. Importing its modules takes about one, and much longer on a busy machine."""
@@ -262,6 +262,7 @@ async def running_system(
     cluster: int = 1,
     sites_port: int | None = None,
     aggregators: int = 1,
+    agents: Sequence[str] = AGENTS,
 ) -> AsyncIterator[System]:
     """Run the broker and the agents as child processes until the block ends.
 
@@ -279,6 +280,7 @@ async def running_system(
         sites_port: port on ``host`` where brokers of edge sites may connect to the first broker. The other brokers of a
             cluster use the ports after it. Without it, no edge site can connect.
         aggregators: number of aggregators, which split the work of large rounds.
+        agents: the agents to start. Without the gateway, the caller runs one itself.
 
     Raises:
         SettingsError: an environment variable has a value that an agent cannot use.
@@ -293,7 +295,7 @@ async def running_system(
     """
     check_environment()
     is_traced = check_tracing()
-    names = (*AGENTS, *(f"aggregator-{number}" for number in range(2, aggregators + 1)))
+    names = (*agents, *(f"aggregator-{number}" for number in range(2, aggregators + 1)))
     store.mkdir(parents=True, exist_ok=True)
     join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or (agreed and agreed.join_token)
     join_token = join_token or secrets.token_urlsafe(16)
@@ -319,6 +321,9 @@ async def running_system(
                 argv = (*OWN, "fedbus.agents.tools.cli", "export", "--to", "otel")
                 processes.start(Command("traces", argv, logs / "traces.log", connection.env(OPERATOR)))
             system.connection = system.connection.model_copy(update={"hub": _hub_addresses(connection, sites, cluster)})
+            if GATEWAY not in agents:
+                yield system
+                return
             async with background(system.start_helper_when_needed()):
                 await system.find_gateway()
                 yield system
