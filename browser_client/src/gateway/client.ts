@@ -162,6 +162,12 @@ export class Client {
     this.#connection.stop();
   }
 
+  /** Replace the connection at once. After a device has slept, its connection can be dead without any sign. */
+  reconnect(): void {
+    this.#connection.stop();
+    this.#connect();
+  }
+
   /** Check for timeouts. Call this a few times a second. */
   tick(): void {
     this.#connection.tick();

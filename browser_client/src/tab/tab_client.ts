@@ -84,6 +84,16 @@ export class TabClient {
     this.#client.pause();
   }
 
+  /** Replace the connection at once, if the tab trains. */
+  reconnect(): void {
+    this.#client.reconnect();
+  }
+
+  /** Leave the gateway, but keep the trainer and its model. */
+  disconnect(): void {
+    this.#client.end();
+  }
+
   /** Leave the gateway, end the workers and release the screen. The object must not be used afterwards. */
   end(): void {
     removeEventListener('pagehide', this.#leave);

@@ -40,10 +40,15 @@ export class Admission {
 
   /**
    * Return the person's examples if this task may use them, and count that. With null, the tab trains on the user's
-   * examples as any other tab does, so the gateway does not learn the reason.
+   * examples as any other tab does, so the gateway does not learn the reason. Throws RefusalError for a task that is
+   * bound to this device, unless the person has added examples for such tasks.
    */
-  async ownFor({ run, round }: Task, spec: TaskSpec, terms: Terms | null): Promise<OwnExamples | null> {
+  async ownFor({ run, round, holder }: Task, spec: TaskSpec, terms: Terms | null): Promise<OwnExamples | null> {
     const { own } = this;
+    if (holder) {
+      if (own?.run === null && terms === null) return own;
+      throw new RefusalError('this device has no examples for it');
+    }
     if (own === null || own.run !== run) return null;
     if (!isSameTerms(own.terms, terms)) return this.#unused('the run has other terms than those that you agreed to');
     if (own.isPublic && (spec.has_control || spec.personal.length > 0 || spec.ditto > 0)) {

@@ -17,6 +17,7 @@ export interface PoolOptions extends EngineOptions {
   readonly wanted: string;
   /** The browser's `navigator.deviceMemory`, if it has one. */
   readonly deviceGigabytes: number | undefined;
+  readonly skipsMeasuring?: boolean;
 }
 
 /** What an engine is needed for. `artifacts` identifies the model, and `batch` is the number of examples in a step. */
@@ -69,7 +70,7 @@ export class EnginePool {
     const { wanted, engines } = this.options;
     // If another engine was measured before, there is no time left to compare thread counts.
     let isFirst = true;
-    for (;;) {
+    while (!this.options.skipsMeasuring) {
       const choice = await choose(wanted, null, this.#withFailures(engines)).catch(() => null);
       if (choice === null) break;
       const result = await choice.maker

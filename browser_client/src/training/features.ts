@@ -36,6 +36,9 @@ function digest(text: string): Promise<string> {
   return sha256Hex(new TextEncoder().encode(text));
 }
 
+/** The results of `ofShard`, for as long as their shard is in use. */
+const BY_SHARD = new WeakMap<Shard, Map<string, Float32Array<ArrayBuffer>>>();
+
 /** Runs a model's frozen layers, and reuses their results for examples that this device has processed before. */
 export class FrozenLayers {
   /** `name` identifies the layers and the engine, as `nameLayers` returns it. */
@@ -59,6 +62,18 @@ export class FrozenLayers {
       for (const [index, at] of missing.entries()) found[at] = added[index]!.values;
     }
     return joined(found as Float32Array[]);
+  }
+
+  /**
+   * Return the features of a shard's examples from `start` to before `end`. A second call for the same shard neither
+   * converts nor hashes them, which takes longer than training a small head.
+   */
+  async ofShard(shard: Shard, start: number, end: number): Promise<Float32Array<ArrayBuffer>> {
+    const known = BY_SHARD.get(shard) ?? new Map<string, Float32Array<ArrayBuffer>>();
+    const key = `${this.name} ${start} ${end}`;
+    BY_SHARD.set(shard, known);
+    if (!known.has(key)) known.set(key, await this.features(shard.inputs(start, end), end - start));
+    return known.get(key)!;
   }
 
   /**
@@ -122,9 +137,11 @@ export class Features {
 
   /** Compute the features of the examples from `start` to before `end`. */
   async compute(start: number, end: number): Promise<Float32Array<ArrayBuffer>> {
-    const inputs = this.shard.inputs(start, end);
+    const inputs = this.layers ? null : this.shard.inputs(start, end);
     const count = end - start;
-    const features = await (this.layers ?? this.engine).features(inputs, count);
+    const features = await (inputs
+      ? this.engine.features(inputs, count)
+      : this.layers!.ofShard(this.shard, start, end));
     // An engine returns its argument if the model has no frozen layers.
     if (features !== inputs || (inputs.length / count) * this.shard.count <= this.keptValues) {
       for (let at = 0; at < count; at++) this.#kept[start + at] = part(features, count, at);

@@ -4,12 +4,15 @@
  *
  * Adding a user for the person would change the quorum whenever a tab opens or closes. The update has the weight of the
  * replaced user, so a client gains no weight by claiming more examples.
+ *
+ * A task with a `holder` is bound to this device. Its user is the person, and its shard is only a stand-in.
  */
 import type { Terms } from '../privacy/policy';
 import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
 
 export interface OwnExamples {
-  readonly run: string;
+  /** The run that may use the examples, or null for the tasks of any run that are bound to this device. */
+  readonly run: string | null;
   /** The terms that the person has seen and agreed to, or null for a plain run. No other terms get the examples. */
   readonly terms: Terms | null;
   /** The examples in the format of a user's shard. */
@@ -20,6 +23,8 @@ export interface OwnExamples {
   readonly isPublic?: boolean;
   /** The rounds in which earlier workers of this page have used the examples. */
   readonly usedRounds?: readonly number[];
+  /** Factor on the update. A lesson shows with it what a cheat can do. */
+  readonly scale?: number;
 }
 
 /** A possible class of an example. `share` is its probability, from 0 to 1. */

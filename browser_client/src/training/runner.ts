@@ -10,7 +10,7 @@ import { Admission } from './admission';
 import { encodeUpdate, withState } from './encoding';
 import { messageOf } from './engine';
 import { EnginePool, Interrupted, type Job, type PoolOptions, yieldToEvents } from './engine_pool';
-import { type TaskType, taskTypeOf } from './kind';
+import { type Shard, type TaskType, taskTypeOf } from './kind';
 import { forwardBatch, parseManifest } from './manifest';
 import { bestGuesses, type OwnExamples, withoutExampleData } from './own_examples';
 import { logitsOf } from './selection';
@@ -26,7 +26,9 @@ export class TaskRunner {
   readonly engines: EnginePool;
   readonly #admission = new Admission((reason) => this.emit({ type: 'own.unused', reason }));
   /** What the frozen layers compute for the person's own examples. It is never written to the device. */
-  readonly #ownResults = new MemoryResults();
+  #ownResults = new MemoryResults();
+  /** The person's examples as the latest model takes them. They stay the same from round to round. */
+  #ownShard: { readonly own: OwnExamples; readonly artifacts: string; readonly shard: Shard } | null = null;
   #queue: Promise<void> = Promise.resolve();
 
   constructor(
@@ -86,7 +88,7 @@ export class TaskRunner {
     const usersShard = await this.objects.get(task.shard);
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
-    const shard = taskType.decode(own?.shard ?? usersShard);
+    const shard = own === null ? taskType.decode(usersShard) : this.#shardOf(own, round);
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
     const trainedTask = own === null ? task : { ...task, labels: own.labels };
@@ -115,6 +117,8 @@ export class TaskRunner {
       const inputs = { task: trainedTask, spec, shard, base, state, control, personal, layers, atOnce };
       return runTask(inputs, taskType, engine, onProgress, isOver);
     });
+    const scale = own?.scale;
+    if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
     const allMetrics = { ...result.metrics, fetch_s: (ready - started) / 1000 };
     const upload =
       terms === null
@@ -129,15 +133,30 @@ export class TaskRunner {
     this.emit({ type: 'done', lease, ...upload, sha256 }, [upload.bytes.buffer]);
   }
 
+  #shardOf(own: OwnExamples, { job: { artifacts }, taskType }: RoundInputs): Shard {
+    if (this.#ownShard?.own !== own || this.#ownShard.artifacts !== artifacts) {
+      this.#ownShard = { own, artifacts, shard: taskType.decode(own.shard) };
+    }
+    return this.#ownShard.shard;
+  }
+
   /** From now on refuse the runs that do not meet this policy. */
   follow(policy: Policy): void {
     this.#admission.policy = policy;
     this.emit({ type: 'policy' });
   }
 
-  /** From now on train on these examples instead of one user's examples in each round. Null ends this. */
+  /**
+   * From now on train on these examples instead of one user's examples in each round. Null ends this, and deletes what
+   * the frozen layers have computed for the person.
+   */
   trainOn(own: OwnExamples | null): void {
     this.#admission.own = own;
+    if (own !== null) return;
+    this.#queue = this.#queue.then(() => {
+      this.#ownResults = new MemoryResults();
+      this.#ownShard = null;
+    });
   }
 
   /**
@@ -145,21 +164,23 @@ export class TaskRunner {
    * promise never rejects.
    */
   guess(command: GuessCommand): Promise<void> {
-    this.#queue = this.#queue.then(() => this.#guess(command));
+    const { own } = this.#admission;
+    this.#queue = this.#queue.then(() => this.#guess(command, own));
     return this.#queue;
   }
 
-  async #guess({ id, spec, shard: bytes }: GuessCommand): Promise<void> {
+  async #guess({ id, spec, shard: bytes, top }: GuessCommand, own: OwnExamples | null): Promise<void> {
     try {
       const round = await this.#rounds.get(spec);
       const { taskType, base, manifest } = round;
-      const shard = taskType.decode(bytes);
+      const shard = bytes === null ? this.#shardOf(own!, round) : taskType.decode(bytes);
       const outputs = await this.engines.use(round.job, this.#ownResults, async (engine, layers) => {
         await engine.begin(base, round.spec.learning_rate);
-        return engine.predict(await (layers ?? engine).features(shard.inputs(), shard.count), shard.count);
+        const features = layers?.ofShard(shard, 0, shard.count) ?? engine.features(shard.inputs(), shard.count);
+        return engine.predict(await features, shard.count);
       });
       const logits = logitsOf(outputs, shard.count, manifest.model.classes.length);
-      this.emit({ type: 'guessed', id, guesses: logits.map((each) => bestGuesses(each)) });
+      this.emit({ type: 'guessed', id, guesses: logits.map((each) => bestGuesses(each, top)) });
     } catch (error) {
       this.emit({ type: 'no.guess', reason: messageOf(error) });
     }

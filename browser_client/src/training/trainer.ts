@@ -13,6 +13,8 @@ export interface EngineSettings extends EngineOptions {
   readonly engine: string;
   /** Limit for the downloads that the device keeps. With 0, it keeps no results of frozen layers either. */
   readonly cacheBytes?: number;
+  /** True if the command `measure` leaves the speed unknown, and so takes no time. */
+  readonly skipsMeasuring?: boolean;
 }
 
 export interface TrainerSettings extends EngineSettings {
@@ -34,8 +36,17 @@ export type TrainerCommand =
   | { readonly type: 'drop'; readonly lease: string }
   /** Train on this person's own examples instead of one user's examples in each round. Null ends this. */
   | { readonly type: 'own'; readonly examples: OwnExamples | null }
-  /** Predict the classes of the examples in a shard with the model of a round. The answer has the same `id`. */
-  | { readonly type: 'guess'; readonly id: number; readonly spec: Ref; readonly shard: Uint8Array<ArrayBuffer> };
+  /**
+   * Predict the `top` classes of the examples in a shard with the model of a round. Null stands for the shard of the
+   * latest command `own`. The answer has the same `id`.
+   */
+  | {
+      readonly type: 'guess';
+      readonly id: number;
+      readonly spec: Ref;
+      readonly shard: Uint8Array<ArrayBuffer> | null;
+      readonly top?: number;
+    };
 
 /** What the dashboard shows of a task whose data are loaded. */
 export interface TaskContents {

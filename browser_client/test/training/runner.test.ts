@@ -364,6 +364,39 @@ describe('the task runner', () => {
     expect(setup.results.names.size).toBe(stored);
   });
 
+  test('trains bound tasks of any run on the person’s examples, and never on their stand-in', async () => {
+    const setup = new Setup();
+    const files = { prefix: setup.put('frozen'), weights: setup.put('the weights') };
+    const memory = { parameters: 100, forward_per_image: 2 ** 20, step_per_image: 10 };
+    const spec = (run: string): Ref =>
+      setup.spec(
+        { run, augmentations: 0, encoding: 'float32' },
+        { files, memory, engines: { counting: ['prefix', 'weights'] } },
+      );
+    const train = async (run: string): Promise<number | string> => {
+      await setup.runner.run(run, { ...setup.task([1], spec(run)), run, holder: 'me' });
+      const last = setup.events.at(-1)!;
+      return last.type === 'done' ? new Float32Array(last.bytes.buffer)[0]! : last.type;
+    };
+    const computed = (): string[] => setup.calls.filter((call) => /^(open|features)/.test(call));
+    const shard = shardOf({ count: 2, height: 1, width: 1, channels: 1, data: Uint8Array.of(8, 9) });
+    const own = { run: null, terms: null, shard, labels: [1, 1] };
+    expect(await train('a')).toBe('refused');
+    setup.runner.trainOn({ ...own, run: 'b' });
+    expect(await train('b')).toBe('refused');
+    setup.runner.trainOn(own);
+    await setup.runner.guess({ type: 'guess', id: 1, spec: spec('c'), shard: null, top: 1 });
+    expect(setup.events.at(-1)).toMatchObject({ guesses: [[{ index: 0 }], [{ index: 0 }]] });
+    expect([await train('c'), await train('d')]).toEqual([2, 2]);
+    setup.runner.trainOn({ ...own, scale: 5 });
+    expect(await train('e')).toBe(10);
+    expect(computed().slice(1)).toEqual(['features of 2']);
+    setup.runner.trainOn(null);
+    expect(await train('f')).toBe('refused');
+    await setup.runner.guess({ type: 'guess', id: 2, spec: spec('f'), shard });
+    expect(computed().slice(1)).toEqual(['features of 2', 'features of 2']);
+  });
+
   test('downloads the data of the next task in advance', async () => {
     const setup = new Setup();
     const [first, second] = [setup.task([0]), setup.task([0, 1])];
