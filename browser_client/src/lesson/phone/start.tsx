@@ -1,4 +1,115 @@
-/** Start the page. */
+/** Start the pupils' page: take a seat with the lesson's code, then follow the lesson. */
+import { type JSX, render } from 'preact';
+import { asSentence } from '../../dashboard/format';
+import { GatewayApi, GatewayError } from '../../gateway/api';
+import { CODE_DIGITS, type Joining, PhoneView, Seat } from '../../schemas/generated/lesson';
+import { follow } from '../follow';
+import { Learner } from './learner';
+import { Phone } from './phone';
+import { Reporter } from './reporter';
+import { Hero, Seated } from './screens';
+import { forgetPhotos, keepSeat, keptSeat, type KeptSeat } from './storage';
+import './style.css';
+
+const BASE = new URL('./', document.baseURI).href;
+const UNREACHABLE = 'No connection to the laptop. Are you in the right Wi-Fi?';
+
 export function start(root: HTMLElement): void {
-  root.textContent = 'phone';
+  root.className = 'pupil';
+  const code = new URLSearchParams(location.hash.split('?')[1]).get('code') ?? '';
+  const seat = keptSeat();
+  if (seat !== null && (code === '' || code === seat.code)) return attend(root, seat);
+  forgetPhotos();
+  if (code === '') ask(root, '', '');
+  else void join(root, code);
+}
+
+function ask(root: HTMLElement, code: string, problem: string): void {
+  root.dataset.state = 'code';
+  render(<CodeForm code={code} problem={problem} onJoin={(typed) => void join(root, typed)} />, root);
+}
+
+async function join(root: HTMLElement, code: string): Promise<void> {
+  const kept = keptSeat();
+  if (kept?.code === code) return attend(root, kept);
+  root.dataset.state = 'joining';
+  render(
+    <main>
+      <Hero title="Joining …" />
+    </main>,
+    root,
+  );
+  try {
+    const { token } = await new GatewayApi(BASE, '').order('lesson/join', { code } satisfies Joining, Seat);
+    keepSeat({ code, token });
+    attend(root, { code, token });
+  } catch (error) {
+    if (!(error instanceof GatewayError)) throw error;
+    ask(root, code, error.code === 'unreachable' ? UNREACHABLE : asSentence(error.message));
+  }
+}
+
+function attend(root: HTMLElement, seat: KeptSeat): void {
+  // A reload after the end of the lesson must not try its code again.
+  history.replaceState(null, '', '#/join');
+  const api = new GatewayApi(BASE, seat.token);
+  const over = new AbortController();
+  let isDue = false;
+  const draw = (): void => {
+    isDue = false;
+    const { view, deleted } = phone;
+    if (deleted !== null) over.abort();
+    root.dataset.step = view?.step ?? 'join';
+    root.dataset.state = deleted === null ? (view?.state ?? 'joining') : 'over';
+    root.dataset.round = String(phone.checked?.view.round ?? '');
+    render(<Seated phone={phone} />, root);
+  };
+  // A download or a task causes hundreds of changes.
+  const drawSoon = (): void => {
+    if (!isDue) setTimeout(draw, 50);
+    isDue = true;
+  };
+  const makeLearner = (animal: string, onChange: () => void): Learner => new Learner(api, animal, onChange);
+  const phone = new Phone(seat, new Reporter(api.fetchFrom), makeLearner, drawSoon);
+  phone.setHidden(document.hidden);
+  document.addEventListener('visibilitychange', () => phone.setHidden(document.hidden));
+  const handlers = { onView: phone.onView.bind(phone), onError: phone.onError.bind(phone) };
+  void follow('lesson/phone', seat.token, PhoneView, handlers, over.signal);
+}
+
+function CodeForm({
+  code,
+  problem,
+  onJoin,
+}: {
+  code: string;
+  problem: string;
+  onJoin: (code: string) => void;
+}): JSX.Element {
+  const submit = (event: SubmitEvent): void => {
+    event.preventDefault();
+    onJoin(String(new FormData(event.target as HTMLFormElement).get('code')).replace(/\s/g, ''));
+  };
+  return (
+    <main>
+      <Hero title="Our class trains one model" text={`Type the ${CODE_DIGITS} digits from the front.`} />
+      <form class="cards" onSubmit={submit}>
+        <input
+          name="code"
+          aria-label="Code"
+          inputMode="numeric"
+          autocomplete="off"
+          maxLength={2 * CODE_DIGITS}
+          defaultValue={code}
+          required
+        />
+        {problem && (
+          <p class="problem" role="alert">
+            {problem}
+          </p>
+        )}
+        <button>Join</button>
+      </form>
+    </main>
+  );
 }

@@ -1,0 +1,89 @@
+/** The phone as a client: a tab that trains on photos for the tasks that are bound to it, and classifies photos. */
+import type { GatewayApi } from '../../gateway/api';
+import { bytesOf } from '../../schemas/bytes';
+import { type ImageSpec, Manifest } from '../../schemas/generated/manifest';
+import { MOST_THINGS } from '../../schemas/generated/lesson';
+import type { Ref } from '../../schemas/generated/protocol';
+import { TabClient } from '../../tab/tab_client';
+import { type Target, targetOf, toImages } from '../../training/image_files';
+import type { Guess } from '../../training/own_examples';
+import { writeImages } from '../../training/safetensors';
+import type { TrainerEvent, WorkerLike } from '../../training/trainer';
+
+const TICK_MS = 1_000;
+
+/** The guesses for each photo, the best first. */
+export type Guesses = readonly (readonly Guess[])[];
+export type Photos = readonly (Blob | ImageData)[];
+
+export class Learner extends TabClient {
+  readonly #api: GatewayApi;
+  #target: { readonly artifacts: string; readonly target: Target } | null = null;
+  #pixels = new WeakMap<object, Uint8Array>();
+  #onGuess: (event: Extract<TrainerEvent, { type: 'guessed' | 'no.guess' }>) => void = () => undefined;
+
+  /** All tabs of a seat have the animal as their name, so the newest one replaces the others. */
+  constructor(api: GatewayApi, animal: string, onChange: () => void) {
+    super({
+      gateway: api.base,
+      token: api.token,
+      client: animal.replace(/[^a-z0-9]+/gi, '-').toLowerCase(),
+      wasmFolder: api.base,
+      engine: 'ort-wasm',
+      threads: [1],
+      skipsMeasuring: true,
+      // Only the browser's HTTP cache then keeps anything, and nothing in it comes from a photo of this phone alone.
+      cacheBytes: 0,
+      keepsScreenOn: true,
+      makeWorker: (name) =>
+        name === 'ticker'
+          ? ticker()
+          : new Worker(new URL('../../training/worker.ts', import.meta.url), { type: 'module' }),
+      onChange,
+    });
+    this.#api = api;
+    const toClient = this.trainer.onEvent;
+    this.trainer.onEvent = (event) => {
+      toClient(event);
+      if (event.type === 'guessed' || event.type === 'no.guess') this.#onGuess(event);
+    };
+  }
+
+  /** Convert photos into a shard for the model with this manifest. Each photo is converted once. */
+  async shardOf(artifacts: Ref, photos: Photos): Promise<Uint8Array<ArrayBuffer>> {
+    if (this.#target?.artifacts !== artifacts.sha256) {
+      const manifest = await this.#api.compute(`objects/${artifacts.sha256}`, Manifest);
+      this.#target = { artifacts: artifacts.sha256, target: targetOf(manifest, manifest.model as ImageSpec) };
+      this.#pixels = new WeakMap();
+    }
+    const { target } = this.#target;
+    for (const photo of photos) {
+      if (!this.#pixels.has(photo)) this.#pixels.set(photo, (await toImages([photo], target, false)).data);
+    }
+    const data = bytesOf(photos.map((photo) => this.#pixels.get(photo)!));
+    return writeImages({ ...target, count: photos.length, data });
+  }
+
+  /**
+   * Classify a shard with a model, or with null the shard that the phone trains on. The first call downloads engine and
+   * model. Each call must end before the next one begins.
+   */
+  guess(spec: Ref, shard: Uint8Array<ArrayBuffer> | null): Promise<Guesses> {
+    return new Promise((resolve, reject) => {
+      this.#onGuess = (event) => (event.type === 'guessed' ? resolve(event.guesses) : reject(new Error(event.reason)));
+      this.trainer.post({ type: 'guess', id: 0, spec, shard, top: MOST_THINGS });
+    });
+  }
+}
+
+/** Return a timer in place of the tab's second worker. A hidden phone does not train, so it may tick slowly then. */
+function ticker(): WorkerLike {
+  const timer = setInterval(() => worker.onmessage?.call(worker as Worker, new MessageEvent('message')), TICK_MS);
+  const worker: WorkerLike = {
+    onmessage: null,
+    onerror: null,
+    postMessage: () => undefined,
+    terminate: () => clearInterval(timer),
+  };
+  return worker;
+}

@@ -1,0 +1,263 @@
+/** What a pupil with a seat sees in each step of the lesson. */
+import type { JSX } from 'preact';
+import { byteSize, capital, quantity } from '../../dashboard/format';
+import { MAX_PHOTOS, type PhoneView, STEPS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
+import { Bars, PhotoButton, Picture } from '../bars';
+import type { Phone } from './phone';
+
+interface Props {
+  readonly phone: Phone;
+  readonly view: PhoneView;
+}
+
+export function Seated({ phone }: { phone: Phone }): JSX.Element {
+  const { view, problem, deleted } = phone;
+  const isOver = deleted !== null;
+  const isLoading = !isOver && phone.checked === null;
+  return (
+    <>
+      <header>
+        <b>{view?.animal}</b>
+        {view && !isOver && <span>{`${capital(view.step)} · ${STEPS.indexOf(view.step) + 1} of ${STEPS.length}`}</span>}
+        {/* A bar without a value is animated, which costs battery. */}
+        {isLoading && <progress aria-label="Loading the model" value={0.1 + 0.85 * phone.loaded} />}
+      </header>
+      <main>
+        {phone.isOffline && (
+          <p class="alarm" role="alert">
+            No connection to the laptop. Are you in the right Wi-Fi? Your photos are safe.
+          </p>
+        )}
+        {problem !== '' && (
+          <section class="alarm" role="alert">
+            <p>Something went wrong on this phone.</p>
+            <button onClick={() => location.reload()}>Try again</button>
+            <small>{problem}</small>
+          </section>
+        )}
+        {isOver ? <Over phone={phone} /> : view ? <Step phone={phone} view={view} /> : <Hero title="Joining …" />}
+      </main>
+    </>
+  );
+}
+
+export function Hero({ title, text, mark }: { title: string; text?: string; mark?: string }): JSX.Element {
+  return (
+    <section class="hero">
+      {mark && <span aria-hidden="true">{mark}</span>}
+      <h1>{title}</h1>
+      {text && <p>{text}</p>}
+    </section>
+  );
+}
+
+function Step(props: Props): JSX.Element {
+  const { phone, view } = props;
+  const { step, animal } = view;
+  if (step === 'join') {
+    return <Hero mark={animal[0]!} title={`You are ${animal}.`} text="Look at the front. We start together." />;
+  }
+  const fewest = Math.min(...phone.counts);
+  const cards = view.things.map((thing, at) => <Thing key={thing} {...props} thing={thing} at={at} />);
+  // Keys keep a file input in its place if the teacher goes on while the camera is open.
+  return (
+    <>
+      {step === 'photos' && (
+        <Hero
+          title={`Take ${WANTED_PHOTOS} photos of each thing`}
+          text="Only things, no people. Your photos stay on your phone."
+        />
+      )}
+      {step === 'end' ? <Summary {...props} /> : view.may_cheat !== 'none' && <Cheat {...props} />}
+      {step !== 'photos' && step !== 'end' && <Progress {...props} />}
+      <div class="cards">
+        {step !== 'photos' && step !== 'train' && <Try key="try" phone={phone} />}
+        {step !== 'end' && (
+          <div key="things" class="cards">
+            {cards}
+          </div>
+        )}
+        {step === 'train' && <Try key="try" phone={phone} />}
+      </div>
+      {step === 'photos' && (
+        <p class="done" role="status" aria-label="Photos" data-done={fewest >= WANTED_PHOTOS}>
+          {fewest >= WANTED_PHOTOS
+            ? '✓ Done! Look at the front.'
+            : fewest > 0
+              ? 'Good. More photos teach more.'
+              : 'Every thing needs a photo.'}
+        </p>
+      )}
+    </>
+  );
+}
+
+function Thing({ phone, view, thing, at }: Props & { thing: string; at: number }): JSX.Element {
+  const photos = phone.photos.filter((photo) => photo.thing === thing);
+  const isDone = photos.length >= WANTED_PHOTOS;
+  const checked = view.step !== 'photos' && phone.checked?.view.round ? phone.checked : null;
+  const add = (files: readonly File[]): void => void phone.add(thing, files);
+  return (
+    <section class="card thing" aria-label={thing} style={{ '--here': `var(--run-${at})` }}>
+      <h2>
+        <bdi>{thing}</bdi>
+        <span data-done={isDone}>{isDone ? `✓ ${photos.length}` : `${photos.length} / ${WANTED_PHOTOS}`}</span>
+      </h2>
+      <ul>
+        {photos.map((photo, index) => {
+          const isRight = checked?.right[checked.photos.indexOf(photo)];
+          const name = `photo ${index + 1} of ${thing}`;
+          return (
+            <li key={photo.jpeg}>
+              <Picture photo={photo.jpeg} name={name} side={128} />
+              {isRight !== undefined && (
+                <span role="img" aria-label={isRight ? 'right' : 'wrong'} data-right={isRight}>
+                  {isRight ? '✓' : '✗'}
+                </span>
+              )}
+              <button aria-label={`Remove ${name}`} onClick={() => phone.remove(photo)}>
+                <span>×</span>
+              </button>
+            </li>
+          );
+        })}
+      </ul>
+      <Notice phone={phone} thing={thing} />
+      {photos.length < MAX_PHOTOS && (
+        <div class="pair">
+          <PhotoButton
+            text="Take a photo"
+            name={`Take a photo of ${thing}`}
+            source="camera"
+            isQuiet={isDone}
+            onChoose={add}
+          />
+          <PhotoButton text="Choose" name={`Choose photos of ${thing}`} source="several" isQuiet onChoose={add} />
+        </div>
+      )}
+    </section>
+  );
+}
+
+function Notice({ phone: { notice }, thing }: { phone: Phone; thing: string | null }): JSX.Element | null {
+  return notice?.thing === thing ? (
+    <p class="problem" role="alert">
+      {notice.text}
+    </p>
+  ) : null;
+}
+
+function Progress({ phone, view }: Props): JSX.Element {
+  const { animal, sent, state } = view;
+  const { score } = phone;
+  const missing = view.things.filter((_, at) => phone.counts[at] === 0);
+  if (missing.length > 0) {
+    return (
+      <Hero
+        title="Join in with your photos"
+        text={`You need a photo of: ${missing.join(', ')}. Only things, no people.`}
+      />
+    );
+  }
+  const photos = quantity(phone.photos.length, 'photos');
+  const titles = { learning: `is learning from your ${photos}`, sent: 'has sent what it learned' };
+  const title =
+    state === 'learning' || state === 'sent' ? titles[state] : phone.isLoaded ? 'is ready' : 'is getting ready';
+  return (
+    <section class="card progress" aria-label="Training">
+      <h1>{`${animal} ${title}`}</h1>
+      {score !== null && score.round > 0 && (
+        <p>
+          <b>{`${score.right} of ${score.of}`}</b> of your photos right
+        </p>
+      )}
+      <p>{`Sent: ${sent === 0 ? '0 kB' : byteSize(sent * view.update_bytes)}. Your photos: 0 kB.`}</p>
+      <p class="soft">Keep this page open.</p>
+    </section>
+  );
+}
+
+function Try({ phone }: { phone: Phone }): JSX.Element {
+  const { tried, checked } = phone;
+  const choose = ([file]: readonly File[]): void => void phone.tryPhoto(file!);
+  return (
+    <section class="card" aria-label="Try the model">
+      <h2>Try the model</h2>
+      {tried && <Bars photo={tried.jpeg} things={phone.view!.things} guesses={tried.guesses ?? null} />}
+      <Notice phone={phone} thing={null} />
+      <PhotoButton text="Photograph something new" source="camera" onChoose={choose} />
+      <PhotoButton text="Choose a photo to try" source="one" isQuiet onChoose={choose} />
+      <p class="soft">
+        {checked?.view.round === 0
+          ? 'The model has not learned anything yet.'
+          : 'The model does not learn from this photo.'}
+      </p>
+    </section>
+  );
+}
+
+function Cheat({ phone, view }: Props): JSX.Element {
+  const { cheats } = phone;
+  const { things, loudness } = view;
+  if (cheats === 'none') {
+    return (
+      <section class="card" aria-label="Secret">
+        <h2>You are honest again.</h2>
+        <button class="quiet" onClick={() => phone.wish('quiet')}>
+          Cheat again
+        </button>
+      </section>
+    );
+  }
+  const isLoud = cheats === 'loud';
+  return (
+    <section class="card secret" aria-label="Secret">
+      <h2>{phone.isIgnored ? 'The class ignored you.' : 'You cheat now. Tell nobody!'}</h2>
+      <p>
+        All your labels are swapped: your phone calls “<bdi>{things[0]}</bdi>” “<bdi>{things[1]}</bdi>”.
+        {isLoud && ` You shout ${loudness} times louder.`}
+        {view.is_defended && !phone.isIgnored && ' The class defends itself now.'}
+      </p>
+      {view.may_cheat === 'loud' && (
+        <button class={isLoud ? 'quiet' : ''} onClick={() => phone.wish(isLoud ? 'quiet' : 'loud')}>
+          {isLoud ? 'Stop shouting' : `Shout ${loudness} times louder`}
+        </button>
+      )}
+      <button class="quiet" onClick={() => phone.wish('none')}>
+        Stop cheating
+      </button>
+    </section>
+  );
+}
+
+function Summary({ view }: Props): JSX.Element {
+  return (
+    <section class="card progress">
+      <h1>What left your phone?</h1>
+      <p>
+        <b>0 photos</b>
+      </p>
+      <p>
+        <b>{quantity(view.sent, 'changes')}</b> to the model, {byteSize(view.update_bytes)} each
+      </p>
+      <p class="soft">
+        Your phone also told how many photos you took, how many the model got right, and if you cheated.
+      </p>
+    </section>
+  );
+}
+
+function Over({ phone }: { phone: Phone }): JSX.Element {
+  const photos =
+    phone.deleted === 0 ? '' : `your ${quantity(phone.deleted!, 'photos')}, the numbers made from them, and `;
+  return (
+    <>
+      <Hero mark="✓" title="The lesson is over" text={`Deleted from this page: ${photos}your seat in the class.`} />
+      {phone.checked && <Try phone={phone} />}
+      {phone.checked && <p class="soft">You can try the model until you close this page.</p>}
+      <button class="quiet" onClick={() => location.reload()}>
+        Join another lesson
+      </button>
+    </>
+  );
+}

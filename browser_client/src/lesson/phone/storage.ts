@@ -1,0 +1,72 @@
+/**
+ * What a phone keeps across a reload: its seat for all tabs, and its photos until the tab closes. A phone may discard
+ * the tab while the camera is open.
+ */
+import { fromBase64 } from '../../schemas/bytes';
+import { type Check, type Checked, list, parseJson, record, text } from '../../schemas/checks';
+
+const SEAT = 'fedbus.lesson.seat';
+const PHOTOS = 'fedbus.lesson.photos';
+/** Characters of a stored photo. A shrunken one has about a fortieth of them. */
+const MAX_CHARACTERS = 2 ** 20;
+
+const KeptSeat = record({ code: text(), token: text() });
+export type KeptSeat = Checked<typeof KeptSeat>;
+const KeptPhotos = record({
+  code: text(),
+  photos: list(record({ thing: text(), base64: text(null, MAX_CHARACTERS) })),
+});
+
+export interface Photo {
+  readonly thing: string;
+  readonly jpeg: Blob;
+  readonly base64: string;
+}
+
+export async function photoOf(thing: string, jpeg: Blob): Promise<Photo> {
+  const characters = Array.from(new Uint8Array(await jpeg.arrayBuffer()), (byte) => String.fromCharCode(byte));
+  return { thing, jpeg, base64: btoa(characters.join('')) };
+}
+
+export const keptSeat = (): KeptSeat | null => read(() => localStorage.getItem(SEAT), KeptSeat);
+
+export const keepSeat = (seat: KeptSeat): void => attempt(() => localStorage.setItem(SEAT, JSON.stringify(seat)));
+
+/** Return the photos of this lesson, and delete those of another. */
+export function keptPhotos({ code }: KeptSeat): readonly Photo[] {
+  const kept = read(() => sessionStorage.getItem(PHOTOS), KeptPhotos);
+  if (kept?.code === code)
+    return kept.photos.map((photo) => ({ ...photo, jpeg: new Blob([fromBase64(photo.base64)]) }));
+  forgetPhotos();
+  return [];
+}
+
+export function keepPhotos({ code }: KeptSeat, all: readonly Photo[]): void {
+  const photos = all.map(({ thing, base64 }) => ({ thing, base64 }));
+  attempt(() => sessionStorage.setItem(PHOTOS, JSON.stringify({ code, photos })));
+}
+
+export const forgetPhotos = (): void => attempt(() => sessionStorage.removeItem(PHOTOS));
+
+/** Delete the photos and the seat. Another tab may have a seat in the next lesson already, and that one stays. */
+export function forget({ token }: KeptSeat): void {
+  forgetPhotos();
+  if (keptSeat()?.token === token) localStorage.removeItem(SEAT);
+}
+
+/** Return a stored value, or null if it is missing or damaged, or if the browser blocks storage. */
+function read<T>(get: () => string | null, check: Check<T>): T | null {
+  try {
+    return parseJson(get() ?? '', check, 'storage');
+  } catch {
+    return null;
+  }
+}
+
+function attempt(change: () => void): void {
+  try {
+    change();
+  } catch {
+    // The storage is blocked or full. The lesson works without it, until the page reloads.
+  }
+}
