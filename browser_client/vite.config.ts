@@ -11,26 +11,31 @@ import { copyOrtPlugin } from './plugins/copy-ort.ts';
 import { oneFilePlugin } from './plugins/one-file.ts';
 import { patchOrtPlugin } from './plugins/patch-ort.ts';
 
-/** The HTML files of each build mode: dashboard and lesson, the viewer for reports, and the harness for browser tests. */
+/**
+ * The HTML files of each build mode: dashboard and lesson, the viewer for reports, the kept model of a lesson, and the
+ * harness for browser tests.
+ */
 const PAGES: Readonly<Record<string, string[]>> = {
   production: ['index.html', 'lesson.html'],
   viewer: ['viewer.html'],
+  kept: ['kept.html'],
   harness: ['harness.html'],
 };
+/** The modes that build a single file, which works without a server. */
+const ONE_FILE = ['viewer', 'kept'];
 
 export default defineConfig(({ mode }) => ({
   base: './',
-  plugins:
-    mode === 'viewer'
-      ? [oneFilePlugin()]
-      : [
-          patchOrtPlugin(),
-          copyOrtPlugin(),
-          ...(mode === 'production' ? [clientBundlesPlugin(), clientPackagePlugin(), compressedPlugin()] : []),
-        ],
+  plugins: ONE_FILE.includes(mode)
+    ? [oneFilePlugin(mode === 'kept')]
+    : [
+        patchOrtPlugin(),
+        copyOrtPlugin(),
+        ...(mode === 'production' ? [clientBundlesPlugin(), clientPackagePlugin(), compressedPlugin()] : []),
+      ],
   worker: { format: 'es', plugins: () => [patchOrtPlugin()] },
-  // Select the builds of onnxruntime-web that load their binaries from the folder of the page.
-  resolve: { conditions: ['onnxruntime-web-use-extern-wasm', ...defaultClientConditions] },
+  // Select the builds of onnxruntime-web that load their binaries from the folder of the page. A single file has no folder.
+  resolve: mode === 'kept' ? {} : { conditions: ['onnxruntime-web-use-extern-wasm', ...defaultClientConditions] },
   optimizeDeps: { exclude: ['onnxruntime-web', 'onnxruntime-web-training'] },
   build: {
     target: 'es2022',
@@ -38,9 +43,9 @@ export default defineConfig(({ mode }) => ({
     modulePreload: false,
     reportCompressedSize: false,
     chunkSizeWarningLimit: 1_000,
-    // The viewer is written to the same folder as the page, which is built first.
-    emptyOutDir: mode !== 'viewer',
-    copyPublicDir: mode !== 'viewer',
+    // A single file is written to the same folder as the page, which is built first.
+    emptyOutDir: !ONE_FILE.includes(mode),
+    copyPublicDir: !ONE_FILE.includes(mode),
     rolldownOptions: { input: PAGES[mode] ?? 'index.html', checks: { bundlerTimings: false } },
   },
   test: { include: ['test/**/*.test.ts'], environment: 'node' },

@@ -7,7 +7,8 @@ import type { Plugin } from 'vite';
 
 const digest = (text: string): string => `'sha256-${createHash('sha256').update(text).digest('base64')}'`;
 
-export function oneFilePlugin(): Plugin {
+/** `needsWasm` lets the script compile WebAssembly from bytes that the page contains. */
+export function oneFilePlugin(needsWasm: boolean): Plugin {
   return {
     name: 'fedbus:one-file',
     enforce: 'post',
@@ -24,7 +25,8 @@ export function oneFilePlugin(): Plugin {
         // A script element ends at the first closing tag, even inside a string.
         const script = scripts[0]!.code.replaceAll('</script', '<\\/script');
         const style = styles.map((file) => (file.type === 'asset' ? String(file.source) : '')).join('\n');
-        const policy = `default-src 'none'; img-src data:; style-src ${digest(style)}; script-src ${digest(script)}; base-uri 'none'`;
+        const allowed = digest(script) + (needsWasm ? " 'wasm-unsafe-eval'" : '');
+        const policy = `default-src 'none'; img-src data:; style-src ${digest(style)}; script-src ${allowed}; base-uri 'none'`;
         page.source = String(page.source)
           .replace(/\s*<link rel="stylesheet"[^>]*>/g, '')
           .replace(/\s*<script type="module"[^>]*><\/script>/, '')
@@ -33,7 +35,7 @@ export function oneFilePlugin(): Plugin {
             () =>
               `</title>\n    <meta http-equiv="Content-Security-Policy" content="${policy}" />\n    <style>${style}</style>`,
           )
-          .replace('<!-- runs -->', () => `<!-- runs -->\n    <script type="module">${script}</script>`);
+          .replace('</body>', () => `  <script type="module">${script}</script>\n  </body>`);
         for (const file of files) if (file !== page) delete bundle[file.fileName];
       },
     },

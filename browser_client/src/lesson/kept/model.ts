@@ -1,0 +1,43 @@
+/** Opens the model that agents/tools/lesson/kept_model.py has written into this file. */
+import * as ort from 'onnxruntime-web/wasm';
+import { fromBase64 } from '../../schemas/bytes';
+import { EngineError, type EngineFiles, fileOf } from '../../training/engine';
+import { targetOf, toImages } from '../../training/image_files';
+import { pixelTable, toPixelValues } from '../../training/kinds/image_classification';
+import { parseManifest } from '../../training/manifest';
+import { bestGuesses, type Guess } from '../../training/own_examples';
+import { openStepEngine } from '../../training/step_engine';
+
+export interface KeptModel {
+  readonly things: readonly string[];
+  /** Return a guess for each thing, the best first. Each call must end before the next one begins. */
+  guess(photo: Blob): Promise<readonly Guess[]>;
+}
+
+/** Return the embedded files by role: those of the engine, `manifest`, `trainable` and `runtime`. */
+function embeddedFiles(): EngineFiles {
+  const elements = [...document.querySelectorAll<HTMLElement>('script[data-role]')];
+  return new Map(elements.map((element) => [element.dataset.role!, fromBase64(element.textContent!)]));
+}
+
+/** Open the model. Throws if the file is damaged, or if the browser cannot run onnxruntime-web. */
+export async function openKeptModel(): Promise<KeptModel> {
+  const files = embeddedFiles();
+  const manifest = parseManifest(fileOf(files, 'manifest'));
+  const { model } = manifest;
+  if (!('mean' in model)) throw new EngineError('the model does not take images');
+  const binary = new Blob([fileOf(files, 'runtime')]).stream().pipeThrough(new DecompressionStream('gzip'));
+  ort.env.wasm.wasmBinary = await new Response(binary).arrayBuffer();
+  // Further threads would load their script from a server.
+  ort.env.wasm.numThreads = 1;
+  const engine = await openStepEngine(ort, 'wasm', manifest, files);
+  await engine.begin(new Float32Array(fileOf(files, 'trainable').buffer), manifest.optimizer.learning_rate);
+  const [target, table] = [targetOf(manifest, model), pixelTable(model.mean, model.std)];
+  return {
+    things: model.classes,
+    async guess(photo) {
+      const pixels = toPixelValues(await toImages([photo], target, false), table);
+      return bestGuesses(await engine.predict(await engine.features(pixels, 1), 1), model.classes.length);
+    },
+  };
+}

@@ -1,0 +1,80 @@
+/** Entry point of the file that keeps a lesson's model: the step "Try" without a server. */
+import '../style.css';
+import './kept.css';
+import { Fragment, type JSX, render } from 'preact';
+import { useRef, useState } from 'preact/hooks';
+import { messageOf } from '../../training/engine';
+import type { Guess } from '../../training/own_examples';
+import { Bars, PhotoButton } from '../bars';
+import { shrunk } from '../photos';
+import { type KeptModel, openKeptModel } from './model';
+
+/** The answer to the newest photo, or a sentence that says why there is none. */
+type Result = { readonly photo: Blob; readonly guesses: readonly Guess[] } | string;
+
+async function resultOf(model: KeptModel, file: File): Promise<Result> {
+  const photo = await shrunk(file);
+  if (photo === null) return 'This browser cannot read that file as a photo. Choose another one, such as a JPEG.';
+  return model.guess(photo).then(
+    (guesses) => ({ photo, guesses }),
+    (error: unknown) => `The model failed (${messageOf(error)}). Open this file again.`,
+  );
+}
+
+function Problem({ text }: { text: string }): JSX.Element {
+  return (
+    <p class="problem" role="alert">
+      {text}
+    </p>
+  );
+}
+
+function Trial({ model }: { model: KeptModel }): JSX.Element {
+  const [result, setResult] = useState<Result | null>(null);
+  // The engine takes one photo at a time.
+  const work = useRef(Promise.resolve());
+  const choose = ([file]: readonly File[]): void => {
+    work.current = work.current.then(() => resultOf(model, file!)).then(setResult);
+  };
+  // On a laptop, both buttons would open the same list of files.
+  const hasCamera = 'capture' in document.createElement('input');
+  return (
+    <>
+      <p>
+        It knows only these things:{' '}
+        {model.things.map((thing, at) => (
+          <Fragment key={at}>
+            {at > 0 && ', '}
+            <bdi class="said">{thing}</bdi>
+          </Fragment>
+        ))}
+        . It must choose one of them, whatever you show it.
+      </p>
+      {hasCamera && <PhotoButton text="Photograph something new" source="camera" onChoose={choose} />}
+      <PhotoButton text="Choose a photo" source="one" isQuiet={hasCamera} onChoose={choose} />
+      {typeof result === 'string' ? <Problem text={result} /> : result && <Bars things={model.things} {...result} />}
+    </>
+  );
+}
+
+function show(content: JSX.Element): void {
+  render(
+    <main class="kept">
+      <h1>Our class trained this model</h1>
+      {content}
+      <p class="soft">
+        This file works without internet. Your photos stay on this device, and do not change the model.
+      </p>
+    </main>,
+    document.getElementById('app')!,
+  );
+}
+
+show(<p role="status">The model is starting …</p>);
+openKeptModel().then(
+  (model) => show(<Trial model={model} />),
+  (error: unknown) =>
+    show(
+      <Problem text={`The model cannot start (${messageOf(error)}). Copy the file again, or use a newer browser.`} />,
+    ),
+);
