@@ -1,4 +1,154 @@
-/** Start the page. */
+/** The teacher's page of a lesson, made for a projector: follows the lesson and shows the screen of its step. */
+import { type JSX, render } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { asSentence } from '../../dashboard/format';
+import { Problem } from '../../dashboard/parts/elements';
+import { GatewayApi, GatewayError, REFUSED } from '../../gateway/api';
+import { anything } from '../../schemas/checks';
+import { STEPS, TeacherView } from '../../schemas/generated/lesson';
+import { follow } from '../follow';
+import { End, EndButtons, Receipt } from './end';
+import { type Action, guideOf } from './guide';
+import { Join, Latecomers, Setup } from './opening';
+import { type Lesson, Screen } from './parts';
+import { Photos, TestPhotos } from './photos';
+import { DefenceSwitch, Training, Try } from './training';
+import './style.css';
+
+const TOKEN_KEY = 'fedbus.lesson.teacher';
+const LOST = 'The lesson does not answer. Is “fedbus lesson” still running on this laptop? This page keeps trying.';
+const SCREENS = { join: Join, photos: Photos, train: Training, try: Try, cheat: Training, end: End };
+
 export function start(root: HTMLElement): void {
-  root.textContent = 'teacher';
+  const given = new URLSearchParams(location.hash.split('?')[1]).get('token');
+  // The class sees the address bar.
+  history.replaceState(null, '', '#/lesson');
+  if (given) localStorage.setItem(TOKEN_KEY, given);
+  render(<Page api={new GatewayApi(new URL('.', location.href).href, localStorage.getItem(TOKEN_KEY) ?? '')} />, root);
+}
+
+function Page({ api }: { api: GatewayApi }): JSX.Element {
+  const [{ view, since }, setFollowed] = useState({ view: null as TeacherView | null, since: 0 });
+  const [failure, setFailure] = useState<GatewayError | null>(null);
+  const [refusal, setRefusal] = useState('');
+  const [mode, setMode] = useState<'following' | 'naming' | 'ending'>('following');
+  useEffect(() => {
+    const onView = (next: TeacherView): void => {
+      setFailure(null);
+      if (next.deleted !== null) setMode((before) => (before === 'ending' ? 'following' : before));
+      setFollowed((before) => {
+        const hasNewSaboteurs = before.view?.cheating === 'none' && next.cheating !== 'none';
+        return { view: next, since: hasNewSaboteurs ? before.view!.rounds.length : before.since };
+      });
+    };
+    if (api.token !== '') void follow('lesson', api.token, TeacherView, { onView, onError: setFailure });
+  }, []);
+
+  if (api.token === '' || REFUSED.includes(failure?.code ?? '')) {
+    return (
+      <Screen step="locked" title="This page needs the teacher’s link">
+        <p>
+          Open the link that <code>fedbus lesson</code> printed when it started. Each start has a new link.
+        </p>
+        <p>Pupils join with the code on the projector.</p>
+      </Screen>
+    );
+  }
+  const lost = failure === null ? '' : sentenceOf(failure);
+  if (view === null) return <Screen step="loading" title="Opening the lesson…" problem={lost} />;
+  if (view.is_over || mode === 'ending') {
+    return (
+      <Screen step="deleting" title="Deleting everything…">
+        <p>This takes some seconds. Leave the laptop on until this page lists what it has deleted.</p>
+        <p class="soft">
+          If nothing happens for a minute, look at the window in which <code>fedbus lesson</code> runs.
+        </p>
+      </Screen>
+    );
+  }
+
+  const attempt: Lesson['attempt'] = async (work) => {
+    setRefusal('');
+    try {
+      await work();
+      return true;
+    } catch (error) {
+      if (!(error instanceof GatewayError)) throw error;
+      setRefusal(error.code === 'unreachable' ? 'That did not reach the lesson. Try again.' : sentenceOf(error));
+      return false;
+    }
+  };
+  const send: Lesson['send'] = (...orders) =>
+    attempt(async () => {
+      for (const order of orders) await api.order('lesson/orders', order, anything);
+    });
+  const lesson: Lesson = { view, since, api, attempt, send, problem: lost || refusal };
+  if (view.deleted !== null && mode !== 'naming')
+    return <Receipt deleted={view.deleted} onNew={() => setMode('naming')} />;
+  if (view.things.length === 0 || mode === 'naming') return <Setup {...lesson} onDone={() => setMode('following')} />;
+  return <Step {...lesson} onRename={() => setMode('naming')} onEnded={() => setMode('ending')} />;
+}
+
+const sentenceOf = (error: GatewayError): string => (error.code === 'unreachable' ? LOST : asSentence(error.message));
+
+function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JSX.Element {
+  const { view, send } = props;
+  const { step } = view;
+  const { title, say, next, others } = guideOf(view, props.since);
+  const Content = SCREENS[step];
+  const button = ({ label, orders }: Action): JSX.Element => (
+    <button
+      key={label === next?.label ? 'next' : label}
+      type="button"
+      class={label === next?.label ? 'next' : 'quiet'}
+      // Unlike `disabled`, this keeps the keyboard's focus on the button during a round.
+      aria-disabled={orders.length === 0}
+      // The second click of a double click would hit the button that has taken this place.
+      onClick={({ detail }) => detail < 2 && void send(...orders)}
+    >
+      {label}
+    </button>
+  );
+  return (
+    <div class="teacher" data-step={step}>
+      <header>
+        <nav aria-label="Steps">
+          {STEPS.map((name, at) => (
+            <button
+              key={name}
+              type="button"
+              aria-current={name === step && 'step'}
+              onClick={() => void send({ type: 'step', step: name })}
+            >
+              <b>{at + 1}</b> {name}
+            </button>
+          ))}
+        </nav>
+        {step !== 'join' && step !== 'end' && <Latecomers {...props} />}
+      </header>
+      <main>
+        <div class="headline">
+          <h1>{title}</h1>
+          {(step === 'cheat' || (step === 'train' && view.is_defended)) && <DefenceSwitch {...props} />}
+        </div>
+        <Content {...props} />
+      </main>
+      <footer>
+        <Problem>{props.problem || (view.problem && asSentence(view.problem))}</Problem>
+        <p class="say" role="status">
+          <b>Say</b> <span>{say}</span>
+        </p>
+        <div class="buttons">
+          {(step === 'join' || step === 'photos') && view.photos.every((count) => count === 0) && (
+            <button type="button" class="quiet" onClick={props.onRename}>
+              Change the things
+            </button>
+          )}
+          {(step === 'photos' || step === 'train') && <TestPhotos {...props} />}
+          {others.map(button)}
+          {next === null ? <EndButtons {...props} /> : button(next)}
+        </div>
+      </footer>
+    </div>
+  );
 }

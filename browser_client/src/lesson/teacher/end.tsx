@@ -1,0 +1,131 @@
+/** The end of a lesson: what left the phones, keeping the model, and deleting everything else. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { byteSize, counted, quantity } from '../../dashboard/format';
+import { Problem } from '../../dashboard/parts/elements';
+import { GatewayError, readAnswer } from '../../gateway/answers';
+import { anything } from '../../schemas/checks';
+import type { Deleted } from '../../schemas/generated/lesson';
+import { DialogButton, type Lesson, Screen } from './parts';
+
+const MODEL_FILE = 'our-model.html';
+const MODEL_TIMEOUT_MS = 60_000;
+
+const changesOf = ({ rounds }: Lesson['view']): number => rounds.reduce((sum, { changes }) => sum + changes.length, 0);
+
+export const End = ({ view }: Lesson): JSX.Element => (
+  <>
+    <div class="halves totals">
+      <section class="card">
+        <p class="score">
+          <b>0</b> photos
+        </p>
+        <p>The laptop only heard how many you took, and how many of them the model got right.</p>
+      </section>
+      <section class="card">
+        <p class="score">
+          <b>{counted(changesOf(view))}</b> {changesOf(view) === 1 ? 'change' : 'changes'}
+        </p>
+        <p>From all phones together. Each is a list of numbers of {byteSize(view.update_bytes)}.</p>
+      </section>
+    </div>
+    <p class="advice">
+      <b>To be honest:</b> somebody with the laptop and much patience could guess something about your photos from these
+      changes.
+    </p>
+    {view.revealed.length > 0 && (
+      <p class="revealed">
+        {view.revealed.length === 1 ? 'The saboteur was' : 'The saboteurs were'} <b>{view.revealed.join(', ')}</b>.
+      </p>
+    )}
+  </>
+);
+
+export function EndButtons({
+  view,
+  api,
+  attempt,
+  send,
+  problem,
+  onEnded,
+}: Lesson & { onEnded: () => void }): JSX.Element {
+  const [kept, setKept] = useState<'no' | 'saving' | 'yes'>('no');
+  const save = async (): Promise<void> => {
+    const lost = (): never => {
+      throw new GatewayError('unreachable', 'The lesson cannot be reached.');
+    };
+    const response = await api
+      .fetchFrom('lesson/model.html', { signal: AbortSignal.timeout(MODEL_TIMEOUT_MS) })
+      .catch(lost);
+    // This throws the lesson's reason.
+    if (!response.ok) await readAnswer(async () => response, anything, MODEL_FILE);
+    const href = URL.createObjectURL(await response.blob().catch(lost));
+    Object.assign(document.createElement('a'), { href, download: MODEL_FILE }).click();
+    // The browser may first ask where to put the file.
+    setTimeout(() => URL.revokeObjectURL(href), MODEL_TIMEOUT_MS);
+  };
+  const keep = async (): Promise<void> => {
+    setKept('saving');
+    setKept((await attempt(save)) ? 'yes' : 'no');
+  };
+  const end = async (): Promise<void> => {
+    if (await send({ type: 'end' })) onEnded();
+  };
+  return (
+    <>
+      <p class="soft" role="status">
+        {kept === 'yes' ? `Look for ${MODEL_FILE} in your downloads.` : 'The model is one file that works offline.'}
+      </p>
+      <button type="button" class="quiet" disabled={kept === 'saving'} onClick={() => void keep()}>
+        Keep the model
+      </button>
+      <DialogButton
+        label="End the lesson and delete everything"
+        class="next"
+        title="Delete everything?"
+        close="Not yet"
+        action={
+          <button type="button" class="danger" onClick={() => void end()}>
+            Delete everything
+          </button>
+        }
+      >
+        <ul>
+          <li>
+            <b>On this laptop:</b> the model, {quantity(changesOf(view), 'changes')},{' '}
+            {quantity(view.test_photos.length, 'test photos')} and {quantity(view.phones.length, 'animal names')}.
+          </li>
+          <li>
+            <b>On the phones:</b> the photos in the lesson’s page, and the access to the lesson. A sleeping phone
+            deletes them when it wakes up.
+          </li>
+        </ul>
+        <p>
+          Photos in a phone’s own gallery stay.{' '}
+          {kept === 'yes' ? `So does ${MODEL_FILE}.` : 'To use the model later, keep it first.'}
+        </p>
+        <Problem>{problem}</Problem>
+      </DialogButton>
+    </>
+  );
+}
+
+export const Receipt = ({ deleted, onNew }: { deleted: Deleted; onNew: () => void }): JSX.Element => (
+  <Screen step="deleted" title="The lesson is deleted">
+    <p>The laptop has deleted the lesson’s folder of {byteSize(deleted.bytes)}:</p>
+    <ul class="receipt" aria-label="Deleted">
+      <li>{quantity(deleted.updates, 'changes')} from the phones</li>
+      <li>{quantity(deleted.models, 'versions')} of the model</li>
+      <li>{quantity(deleted.test_photos, 'test photos')}</li>
+      <li>the animal names and access of {quantity(deleted.phones, 'phones')}</li>
+    </ul>
+    <p>
+      You can close this page and the window in which <code>fedbus lesson</code> runs.
+    </p>
+    <div class="buttons">
+      <button type="button" class="next" onClick={onNew}>
+        Start a new lesson
+      </button>
+    </div>
+  </Screen>
+);

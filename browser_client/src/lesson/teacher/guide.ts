@@ -1,0 +1,178 @@
+/** Leads through a lesson: the heading, the teacher's line and the buttons for each of its states. */
+import { percent, quantity } from '../../dashboard/format';
+import { type GoToStep, type Order, type TeacherView, WANTED_PHOTOS } from '../../schemas/generated/lesson';
+import { damageOf, firstWith } from './story';
+
+/** A button, which sends its orders one after the other. A button without orders is disabled. */
+export interface Action {
+  readonly label: string;
+  readonly orders: readonly Order[];
+}
+
+export interface Guide {
+  readonly title: string;
+  /** What the teacher says or asks. The class reads it too. */
+  readonly say: string;
+  /** The button that leads on. The last step has its own. */
+  readonly next: Action | null;
+  readonly others: readonly Action[];
+}
+
+const action = (label: string, ...orders: Order[]): Action => ({ label, orders });
+const goTo = (label: string, step: GoToStep['step']): Action => action(label, { type: 'step', step });
+const HALT: Order = { type: 'train', training: 'stopped' };
+const GO_ON: Order = { type: 'train', training: 'on' };
+const ONCE = action('Train one round', { type: 'train', training: 'once' });
+const KEEP = action('Keep training', GO_ON);
+const STOP = action('Stop training', HALT);
+const SHOUT = action('Let them shout', { type: 'cheat', cheating: 'loud' });
+const HONEST = action('Make all honest', { type: 'cheat', cheating: 'none' });
+const DEFEND = action('Defend the model', { type: 'defend', is_defended: true }, GO_ON);
+const FINISH = goTo('Next: the end', 'end');
+/** Rounds after which the guide leads on, whatever the numbers show. */
+const ENOUGH_ROUNDS = 3;
+
+export const readyPhones = ({ phones }: TeacherView): number =>
+  phones.filter(({ state }) => state !== 'away' && state !== 'photos').length;
+
+/** Return an everyday thing that the model has not learned, with its article. */
+export function strangerTo(things: readonly string[]): string {
+  const names = things.join(' ').toLowerCase();
+  const stranger = ['spoon', 'shoe', 'key', 'book', 'chair', 'window'].find((name) => !names.includes(name));
+  return stranger === undefined ? 'something else' : `a ${stranger}`;
+}
+
+/** Return why a lesson cannot have these things, or an empty text. */
+export function problemWith(things: readonly string[]): string {
+  const names = things.map((name) => name.trim().toLowerCase());
+  if (names.includes('')) return 'Give each thing a name.';
+  const twice = things.find((_, at) => names.indexOf(names[at]!) < at);
+  return twice === undefined ? '' : `“${twice.trim()}” is there twice. Give each thing its own name.`;
+}
+
+/** `since` is the first round that the present saboteurs could take part in. */
+export function guideOf(view: TeacherView, since: number): Guide {
+  const guide = linesOf(view, since);
+  const { step, training } = view;
+  const trains = step === 'train' || step === 'cheat';
+  const isWaiting = training === 'once' || (training === 'stopped' && view.is_in_round);
+  let { next } = guide;
+  if (trains && isWaiting) next = action('Training…');
+  else if (training === 'on' && (next === ONCE || next === KEEP)) next = STOP;
+  const controls = training !== 'stopped' ? [STOP] : trains ? [ONCE, KEEP] : [];
+  return { ...guide, next, others: [...guide.others, ...controls].filter(({ label }) => label !== next?.label) };
+}
+
+const lines = (title: string, say: string, next: Action | null, ...others: Action[]): Guide => ({
+  title,
+  say,
+  next,
+  others,
+});
+
+function linesOf(view: TeacherView, since: number): Guide {
+  const trained = view.rounds.length - 1;
+  switch (view.step) {
+    case 'join':
+      return lines(
+        'Join with your phone',
+        'Point your camera at the code and open the link. You get an animal’s name. Keep the page open.',
+        goTo('Start with photos', 'photos'),
+      );
+    case 'photos':
+      return lines(
+        `Take ${WANTED_PHOTOS} photos of each thing`,
+        'Only things, no people! Photograph every thing, from several sides. We go on when most phones are ready.',
+        goTo('Next: train', 'train'),
+      );
+    case 'train':
+      if (trained < 1) {
+        const say = 'The model is a program that learns from examples. So far it can only guess. Let us teach it.';
+        return lines('The model knows nothing yet', say, ONCE);
+      }
+      return trained < ENOUGH_ROUNDS || view.training === 'on'
+        ? lines(
+            'Our class trains one model',
+            'In a round, each phone improves the model with its photos and sends only the change. The laptop takes the average.',
+            KEEP,
+          )
+        : lines(
+            'Our class trains one model',
+            'The laptop has seen none of your photos. How could the model learn from them?',
+            goTo('Next: try it', 'try'),
+          );
+    case 'try':
+      return lines(
+        'Try the model',
+        `Photograph one of our things in a new place. Is the model right? Then guess what it says to ${strangerTo(view.things)}, and try it.`,
+        goTo('Next: cheat', 'cheat'),
+      );
+    case 'cheat':
+      return cheatingLines(view, since);
+    case 'end':
+      return lines(
+        'What left your phone?',
+        'Where would you want a model to learn like this, without collecting the data?',
+        null,
+      );
+  }
+}
+
+function cheatingLines(view: TeacherView, since: number): Guide {
+  const { rounds, cheating, saboteurs, shouting } = view;
+  if (cheating === 'none') {
+    if (saboteurs === 0) {
+      const say =
+        'Saboteurs need an honest majority around them. Let more phones join and take photos, or skip this step.';
+      return lines('Too few phones for cheating', say, FINISH);
+    }
+    const orders: Order[] = [HALT, { type: 'defend', is_defended: false }, { type: 'cheat', cheating: 'quiet' }];
+    return lines(
+      'What if somebody cheats?',
+      'Nobody can check your photos. The laptop will now pick saboteurs in secret. Hide your screen, and keep a straight face!',
+      action(`Choose ${quantity(saboteurs, 'saboteurs')}`, ...orders),
+    );
+  }
+  const damage = damageOf(rounds, since);
+  const numbers = damage ? `Before the cheating ${percent(damage.before)} were right, now ${percent(damage.now)}.` : '';
+  if (cheating === 'quiet') {
+    if (firstWith(rounds, 'quiet', since) < 0) {
+      const say = 'The saboteurs’ phones now teach the model wrong names. What will happen to the right answers?';
+      return lines(`${quantity(saboteurs, 'saboteurs')} among us`, say, ONCE, SHOUT, HONEST);
+    }
+    const question = damage?.isHarmed ? 'Could they do even more harm?' : 'How could so few outweigh all the others?';
+    const title = damage && !damage.isHarmed ? 'Wrong names do little harm' : 'The saboteurs teach wrong names';
+    return lines(title, `${numbers} ${question}`, SHOUT, HONEST);
+  }
+  const loudRounds = rounds.slice(since).filter((round) => round.cheating === 'loud').length;
+  if (loudRounds === 0) {
+    return lines(
+      `${shouting} of ${quantity(saboteurs, 'saboteurs')} ${shouting === 1 ? 'shouts' : 'shout'}`,
+      `Everybody, tap on your phone. Saboteurs, secretly press “Shout”: it makes your change ${view.loudness} times as big.`,
+      shouting > 0 ? ONCE : action(ONCE.label),
+      HONEST,
+    );
+  }
+  if (!view.is_defended) {
+    if (damage?.isHarmed) {
+      const say = `${numbers} Who was it? The bars have no names. What could the laptop take instead of the average?`;
+      return lines('Shouting harms the model', say, DEFEND, HONEST);
+    }
+    const next = loudRounds < ENOUGH_ROUNDS ? ONCE : DEFEND;
+    return lines('The saboteurs shout', `${numbers} Look at the bars: can you spot the shouting?`, next, HONEST);
+  }
+  if (damage === null || damage.isHarmed || !rounds.at(-1)!.is_defended) {
+    const say =
+      'Take 2, 3 and 100: the average is 35, but the middle value is 3. Will the middle value help our model?';
+    return lines('The laptop takes the middle value', say, KEEP, HONEST);
+  }
+  const course = damage.wasHarmed
+    ? `Right answers fell to ${percent(damage.lowest)} and are back at ${percent(damage.now)}.`
+    : numbers;
+  return lines(
+    damage.wasHarmed ? 'The model has recovered' : 'The model holds',
+    `${course} What if most of us cheated?`,
+    FINISH,
+    HONEST,
+  );
+}

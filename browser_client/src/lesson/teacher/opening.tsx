@@ -1,0 +1,151 @@
+/** The opening of a lesson: the teacher names the things, and the phones join. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { quantity } from '../../dashboard/format';
+import { QrCode } from '../../dashboard/parts/qr_code';
+import { FEWEST_THINGS, MAX_THING_NAME, MOST_THINGS } from '../../schemas/generated/lesson';
+import { problemWith } from './guide';
+import { DialogButton, type Lesson, Screen } from './parts';
+
+const ADDRESS_KEY = 'fedbus.lesson.address';
+
+const Unreachable = (): JSX.Element => (
+  <p class="advice">
+    <b>Phones cannot reach this laptop.</b> Connect it to the pupils’ Wi-Fi, or switch on its hotspot. Then start{' '}
+    <code>fedbus lesson</code> again, without <code>--host</code>.
+  </p>
+);
+
+export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => void }): JSX.Element {
+  const isOpen = view.things.length > 0;
+  const [things, setThings] = useState(isOpen ? view.things : ['cup', 'pen']);
+  const [mistake, setMistake] = useState('');
+  const open = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    setMistake(problemWith(things));
+    if (problemWith(things) === '' && (await send({ type: 'open', things }))) onDone();
+  };
+  return (
+    <Screen step="setup" title="What shall the class teach the model?" problem={mistake || problem}>
+      <p>
+        Your class teaches a program, the <b>model</b>, to tell things apart, while all photos stay on the phones.
+        Choose things that every pupil has at hand. The lesson takes about 45 minutes, and each screen tells you what to
+        say.
+      </p>
+      <form onSubmit={(event) => void open(event)}>
+        <div class="things">
+          {things.map((name, at) => (
+            <div key={at}>
+              <input
+                aria-label={`Thing ${at + 1}`}
+                value={name}
+                maxLength={MAX_THING_NAME}
+                onInput={({ currentTarget: { value } }) => setThings(things.map((old, i) => (i === at ? value : old)))}
+              />
+              {things.length > FEWEST_THINGS && (
+                <button
+                  type="button"
+                  class="quiet"
+                  aria-label={`Remove thing ${at + 1}`}
+                  onClick={() => setThings(things.filter((_, i) => i !== at))}
+                >
+                  ×
+                </button>
+              )}
+            </div>
+          ))}
+          {things.length < MOST_THINGS && (
+            <button type="button" class="quiet" onClick={() => setThings([...things, ''])}>
+              + another thing
+            </button>
+          )}
+        </div>
+        {view.addresses.length === 0 && <Unreachable />}
+        <div class="buttons">
+          {isOpen && (
+            <button type="button" class="quiet" onClick={onDone}>
+              Cancel
+            </button>
+          )}
+          <button class="next">{isOpen ? 'Save the things' : 'Open the lesson'}</button>
+        </div>
+      </form>
+    </Screen>
+  );
+}
+
+const short = (url: string): string => url.replace(/^http:\/\/|\/$/g, '');
+
+/** Return the link with which phones join, and a menu of the laptop's addresses if it has several. */
+function useLink({ addresses, code }: Lesson['view']): { link: string | null; menu: JSX.Element | false } {
+  const redraw = useState('')[1];
+  const address = addresses.find((one) => one === sessionStorage.getItem(ADDRESS_KEY)) ?? addresses[0];
+  const choose = (chosen: string): void => {
+    sessionStorage.setItem(ADDRESS_KEY, chosen);
+    redraw(chosen);
+  };
+  const menu = addresses.length > 1 && (
+    <label class="soft">
+      If the link does not open, try another address:{' '}
+      <select value={address} onChange={(event) => choose(event.currentTarget.value)}>
+        {addresses.map((one) => (
+          <option key={one} value={one}>
+            {short(one)}
+          </option>
+        ))}
+      </select>
+    </label>
+  );
+  return { link: address === undefined ? null : new URL(code, address).href, menu };
+}
+
+const Invitation = ({ link }: { link: string }): JSX.Element => (
+  <div class="invitation">
+    <QrCode text={link} />
+    <p>{short(link)}</p>
+  </div>
+);
+
+export function Join({ view }: Lesson): JSX.Element {
+  const { link, menu } = useLink(view);
+  const { phones } = view;
+  return (
+    <>
+      {link === null ? <Unreachable /> : <Invitation link={link} />}
+      <section class="join">
+        <h2>
+          {phones.length === 0
+            ? 'Test with one phone first'
+            : `${quantity(phones.length, 'phones')} ${phones.length === 1 ? 'is' : 'are'} here`}
+        </h2>
+        {phones.length === 0 ? (
+          <>
+            <p>Connect it to the same Wi-Fi as this laptop, and scan the code. Its animal appears here.</p>
+            <p class="advice">
+              <b>No animal?</b> Many school networks keep devices apart. Switch on the laptop’s hotspot, and connect the
+              phones to it. If the laptop’s firewall asks, allow the connection.
+            </p>
+          </>
+        ) : (
+          <ul class="animals" aria-label="Phones" data-many={phones.length > 18}>
+            {phones.map(({ animal, state }) => (
+              <li key={animal} data-away={state === 'away'}>
+                {animal}
+              </li>
+            ))}
+          </ul>
+        )}
+        {menu}
+      </section>
+    </>
+  );
+}
+
+export function Latecomers({ view }: Lesson): JSX.Element | null {
+  const { link } = useLink(view);
+  return link === null ? null : (
+    <DialogButton label={`Late? ${short(link)}`} title="Join with your phone">
+      <Invitation link={link} />
+    </DialogButton>
+  );
+}

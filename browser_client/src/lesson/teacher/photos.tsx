@@ -1,0 +1,111 @@
+/** The step in which the class takes photos, and the teacher's test photos. */
+import type { JSX } from 'preact';
+import { quantity, shortList } from '../../dashboard/format';
+import { FileButton, Problem } from '../../dashboard/parts/elements';
+import { GatewayError } from '../../gateway/api';
+import { anything } from '../../schemas/checks';
+import { MAX_PHOTOS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
+import { shrunk } from '../photos';
+import { readyPhones } from './guide';
+import { DialogButton, Dots, type Lesson } from './parts';
+
+export function Photos({ view }: Lesson): JSX.Element {
+  const { things, photos, phones } = view;
+  const full = Math.max(1, WANTED_PHOTOS * phones.length, ...photos);
+  return (
+    <>
+      <div class="halves">
+        <section class="card">
+          <h2>
+            {readyPhones(view)} of {quantity(phones.length, 'phones')} ready
+          </h2>
+          <ul class="counts" aria-label="Photos of each thing">
+            {things.map((name, thing) => (
+              <li key={name} style={{ '--share': (photos[thing] ?? 0) / full, '--here': `var(--run-${thing})` }}>
+                <bdi>{name}</bdi> <b>{quantity(photos[thing] ?? 0, 'photos')}</b>
+              </li>
+            ))}
+          </ul>
+        </section>
+        <section class="card">
+          <h2>Your photos stay on your phone</h2>
+          <DataFlow />
+        </section>
+      </div>
+      <Dots view={view} />
+    </>
+  );
+}
+
+const DataFlow = (): JSX.Element => (
+  <svg
+    class="flow"
+    viewBox="0 0 400 220"
+    role="img"
+    aria-label="The laptop sends the model to each phone. The phone keeps its photos and sends back only a change of the model."
+  >
+    <rect x="8" y="14" width="96" height="166" rx="14" />
+    <rect x="276" y="52" width="108" height="76" rx="6" />
+    <path d="M264 140h132M44 26h24M305 72l25 18-25 18M330 90h27" />
+    {[38, 82, 126].map((y) => (
+      <path key={y} class="picture" d={`M26 ${y}h60v38h-60zm0 32l18-18 14 14 8-8 20 16`} />
+    ))}
+    <path class="nodes" d="M305 72h0M305 108h0M330 90h0M357 90h0" />
+    <path class="arrow" d="M258 68H120l12-9m-12 9l12 9M120 114h138l-12-9m12 9l-12 9" />
+    <text x="190" y="52">
+      the model
+    </text>
+    <text x="190" y="142">
+      a change
+    </text>
+    <text x="56" y="206">
+      photos
+    </text>
+    <text x="330" y="206">
+      no photos
+    </text>
+  </svg>
+);
+
+export function TestPhotos({ view, api, attempt, send, problem }: Lesson): JSX.Element {
+  const add = async (thing: number, files: readonly File[]): Promise<void> => {
+    const unread: string[] = [];
+    for (const file of files) {
+      const photo = await shrunk(file);
+      if (photo === null) unread.push(file.name);
+      else await api.upload(`lesson/photos?thing=${thing}`, await photo.arrayBuffer(), anything);
+    }
+    if (unread.length > 0)
+      throw new GatewayError('photo', `This browser cannot read ${shortList(unread, 2)}. Choose JPEG or PNG files.`);
+  };
+  return (
+    <DialogButton label="Test photos" title="Test photos (optional)">
+      <p>
+        The model never learns from test photos, so they show how good it really is. Add up to {MAX_PHOTOS} of each
+        thing. <b>They are stored on this laptop and shown to all.</b>
+      </p>
+      {view.things.map((name, thing) => (
+        <div key={name} class="test-row" role="group" aria-label={name}>
+          <FileButton
+            label={`Add: ${name}`}
+            accept="image/*"
+            onChoose={(files) => void attempt(() => add(thing, files))}
+          />
+          {view.test_photos
+            .filter((photo) => photo.thing === thing)
+            .map(({ id }, at) => (
+              <button
+                key={id}
+                type="button"
+                aria-label={`Remove photo ${at + 1} of ${name}`}
+                onClick={() => void send({ type: 'remove', photo: id })}
+              >
+                <img src={`lesson/photos/${id}`} alt="" />
+              </button>
+            ))}
+        </div>
+      ))}
+      <Problem>{problem}</Problem>
+    </DialogButton>
+  );
+}

@@ -1,0 +1,58 @@
+/** Reads from the rounds of a lesson how good the model is, and what cheating and the defence did to it. */
+import type { RoundResult } from '../../schemas/generated/lesson';
+
+/** A round whose right answers are counted. `share` is their part of all answers, from 0 to 1. */
+export type Score = RoundResult & { readonly round: number; readonly share: number };
+
+/** Return the rounds with a count. Phones report theirs a moment after the round. */
+export const scoresOf = (rounds: readonly RoundResult[]): readonly Score[] =>
+  rounds.flatMap((result, round) => (result.of > 0 ? [{ ...result, round, share: result.right / result.of }] : []));
+
+/** Return the first round from `since` on with this kind of cheating, or -1. */
+export const firstWith = (rounds: readonly RoundResult[], cheating: 'quiet' | 'loud', since: number): number =>
+  rounds.findIndex((result, round) => round >= since && result.cheating === cheating);
+
+/** The first round of something that the curve marks. */
+export interface Mark {
+  readonly round: number;
+  readonly kind: 'quiet' | 'loud' | 'defended' | 'undefended';
+}
+
+/** Return where the cheating from round `since` on began, and where the defence was last switched on and off. */
+export function marksOf(rounds: readonly RoundResult[], since: number): readonly Mark[] {
+  const switched = (to: boolean): number =>
+    rounds
+      .map((result, round) => result.is_defended === to && rounds[round - 1]?.is_defended === !to)
+      .lastIndexOf(true);
+  const marks: Mark[] = [
+    { kind: 'quiet', round: firstWith(rounds, 'quiet', since) },
+    { kind: 'loud', round: firstWith(rounds, 'loud', since) },
+    { kind: 'defended', round: switched(true) },
+    { kind: 'undefended', round: switched(false) },
+  ];
+  return marks.filter(({ round }) => round >= Math.max(1, since)).sort((a, b) => a.round - b.round);
+}
+
+/** The share of right answers that a model must lose before the page calls it harmed. */
+const HARM = 0.1;
+
+/** The shares of right answers before the cheating, at their lowest since then, and now. */
+export interface Damage {
+  readonly before: number;
+  readonly lowest: number;
+  readonly now: number;
+  readonly wasHarmed: boolean;
+  readonly isHarmed: boolean;
+}
+
+/** Compare the models since the cheating began with the one before. Returns null while a count is missing. */
+export function damageOf(rounds: readonly RoundResult[], since: number): Damage | null {
+  const start = rounds.findIndex(({ cheating }, round) => round >= since && cheating !== 'none');
+  const scores = scoresOf(rounds);
+  const before = scores.filter(({ round }) => round < start).at(-1)?.share;
+  const after = scores.filter(({ round }) => round >= start).map(({ share }) => share);
+  const [now, lowest] = [after.at(-1), Math.min(...after)];
+  if (before === undefined || now === undefined) return null;
+  const harms = (share: number): boolean => before - share > HARM + 1e-9;
+  return { before, lowest, now, wasHarmed: harms(lowest), isHarmed: harms(now) };
+}

@@ -1,0 +1,170 @@
+/** The steps in which the class trains the model, tries it and cheats. */
+import type { JSX } from 'preact';
+import { percent } from '../../dashboard/format';
+import { Choice } from '../../dashboard/parts/elements';
+import { strangerTo } from './guide';
+import { Dots, type Lesson } from './parts';
+import { marksOf, scoresOf } from './story';
+
+export function Training(lesson: Lesson): JSX.Element {
+  const { view } = lesson;
+  const score = scoresOf(view.rounds).at(-1);
+  const hasTest = view.test_photos.length > 0;
+  const isCheating = view.step === 'cheat';
+  return (
+    <>
+      <div class="halves">
+        <section class="card" aria-label="Right answers">
+          <p class="score">
+            {score ? (
+              <>
+                <b>
+                  {score.right} of {score.of}
+                </b>{' '}
+                right
+              </>
+            ) : (
+              'No answers yet'
+            )}
+          </p>
+          <p class="soft">
+            {score && (score.round === 0 ? 'Before training. ' : `After round ${score.round}. `)}
+            {hasTest
+              ? 'The model never learns from these test photos.'
+              : 'The phones count their own photos. The model trains on these, so new photos are harder.'}
+          </p>
+          <Curve {...lesson} />
+        </section>
+        {(hasTest || isCheating) && (
+          <div class="stack">
+            {hasTest && <Guesses {...lesson} />}
+            {isCheating && <Changes {...lesson} />}
+          </div>
+        )}
+      </div>
+      <Dots view={view} />
+    </>
+  );
+}
+
+const MARKS = { quiet: 'wrong names', loud: 'shouting', defended: 'middle value', undefended: 'average' };
+/** The fewest rounds on the axis, and the most before the first mark, so that a long training leaves room for the cheating. */
+const SPAN = 5;
+
+function Curve({ view, since }: Lesson): JSX.Element {
+  const marks = marksOf(view.rounds, since);
+  const first = Math.max(0, (marks[0]?.round ?? 0) - 1 - SPAN);
+  // The last third of the axis stays free of marks, for their labels.
+  const last = Math.max(
+    first + SPAN,
+    view.rounds.length - 1,
+    ...marks.map(({ round }) => round - 1 + ((round - first) >> 1)),
+  );
+  const x = (round: number): number => (100 * (round - first)) / (last - first);
+  const scores = scoresOf(view.rounds).filter(({ round }) => round >= first);
+  const course = scores.slice(-SPAN).map(({ round, share }) => `round ${round}: ${percent(share)}`);
+  const told = [...course, ...marks.map(({ kind, round }) => `${MARKS[kind]} from round ${round}`)];
+  return (
+    <div class="curve" style={{ '--marks': marks.length }}>
+      <svg role="img" aria-label={`Curve of the right answers. ${told.join(', ')}`}>
+        {[0, 50, 100].map((level) => (
+          <g key={level}>
+            <line x2="100%" y1={`${100 - level}%`} y2={`${100 - level}%`} />
+            <text y={`${100 - level}%`} dx="-0.6em" dy="0.35em" text-anchor="end">
+              {level}%
+            </text>
+          </g>
+        ))}
+        <text y="100%" dy="1.4em">
+          round {first}
+        </text>
+        <text x="100%" y="100%" dy="1.4em" text-anchor="end">
+          round {last}
+        </text>
+        <svg viewBox="0 0 100 100" preserveAspectRatio="none">
+          <polyline points={scores.map(({ round, share }) => `${x(round)},${100 - 100 * share}`).join(' ')} />
+        </svg>
+        {scores.slice(-1).map(({ round, share }) => (
+          <circle key="now" cx={`${x(round)}%`} cy={`${100 - 100 * share}%`} r="0.5em" />
+        ))}
+        {marks.map(({ kind, round }, row) => {
+          // A round leads from the model before it to its own.
+          const [at, top] = [`${x(round - 1)}%`, `${row - marks.length}em`];
+          return (
+            <g key={kind} data-mark={kind}>
+              <line x1={at} x2={at} y1={top} y2="100%" />
+              <text x={at} y={top} dx="0.3em" dy="0.6em">
+                {MARKS[kind]}
+              </text>
+            </g>
+          );
+        })}
+      </svg>
+    </div>
+  );
+}
+
+function Guesses({ view: { test_photos, rounds, things } }: Lesson): JSX.Element {
+  const photos = test_photos.map((photo, at) => ({ ...photo, guess: rounds.at(-1)?.guesses[at] }));
+  const columns = photos.length <= 6 ? 3 : photos.length <= 20 ? 5 : photos.length <= 32 ? 8 : 10;
+  return (
+    <div class="guesses">
+      <ul
+        aria-label="The model’s guesses"
+        style={{ '--columns': columns, '--rows': Math.ceil(photos.length / columns) }}
+      >
+        {photos
+          .sort((a, b) => a.thing - b.thing)
+          .map(({ id, thing, guess }) => (
+            <li key={id} data-right={guess === undefined ? undefined : guess === thing}>
+              <img src={`lesson/photos/${id}`} alt={things[thing]} />
+              <span>{guess === undefined ? '?' : `${guess === thing ? '✓' : '✗'} ${things[guess]}`}</span>
+            </li>
+          ))}
+      </ul>
+    </div>
+  );
+}
+
+function Changes({ view }: Lesson): JSX.Element {
+  const changes = view.rounds.at(-1)?.changes ?? [];
+  const [middle = 0, largest = 0] = [changes[(changes.length - 1) >> 1], changes.at(-1)];
+  return (
+    <section class="card changes" aria-label="Sizes of the changes">
+      <p>
+        <b>Size of each change.</b>{' '}
+        {middle > 0 ? `Largest: ${(largest / middle).toFixed(1)} × the middle one` : 'Train a round first.'}
+      </p>
+      <div>
+        {changes.map((size, at) => (
+          <i key={at} style={{ height: `${(100 * size) / (largest || 1)}%` }} />
+        ))}
+      </div>
+    </section>
+  );
+}
+
+export const DefenceSwitch = ({ view, send }: Lesson): JSX.Element => (
+  <Choice
+    label="How the laptop combines the changes"
+    options={{ average: 'Average', middle: 'Middle value' }}
+    chosen={view.is_defended ? 'middle' : 'average'}
+    onChoose={(chosen) => void send({ type: 'defend', is_defended: chosen === 'middle' })}
+  />
+);
+
+export const Try = ({ view: { things } }: Lesson): JSX.Element => (
+  <section class="card question">
+    <p>
+      On your phone, tap <b>Photograph something new</b>. The model does not learn from that photo.
+    </p>
+    <h2>What does it say to {strangerTo(things)}?</h2>
+    <details>
+      <summary>Show the answer</summary>
+      <p>
+        It must choose one of our things: <b>{things.join(', ')}</b>. It knows nothing else, and it cannot say “I don’t
+        know”. A model can look sure and be wrong.
+      </p>
+    </details>
+  </section>
+);
