@@ -26,7 +26,7 @@ export const End = ({ view }: Lesson): JSX.Element => (
         <p class="score">
           <b>{counted(changesOf(view))}</b> {changesOf(view) === 1 ? 'change' : 'changes'}
         </p>
-        <p>From all phones together. Each is a list of numbers of {byteSize(view.update_bytes)}.</p>
+        <p>From all phones together. A change is only a list of numbers: {byteSize(view.update_bytes)}.</p>
       </section>
     </div>
     <p class="advice">

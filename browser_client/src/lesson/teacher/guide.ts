@@ -76,7 +76,7 @@ function linesOf(view: TeacherView, since: number): Guide {
     case 'join':
       return lines(
         'Join with your phone',
-        'Point your camera at the code and open the link. You get an animal’s name. Keep the page open.',
+        'Use the same Wi-Fi as this laptop. Point your camera at the code and open the link. You get an animal’s name. Keep the page open.',
         goTo('Start with photos', 'photos'),
       );
     case 'photos':
