@@ -52,8 +52,8 @@ export class GatewayApi {
   }
 
   /** Send bytes and return the gateway's response. */
-  upload<T>(path: string, body: ArrayBuffer, check: Check<T>): Promise<T> {
-    const headers = { 'content-type': 'application/octet-stream' };
+  upload<T>(path: string, body: ArrayBuffer, check: Check<T>, type = 'application/octet-stream'): Promise<T> {
+    const headers = { 'content-type': type };
     return this.#request(path, check, { method: 'POST', body, headers }, COMMAND_TIMEOUT_MS);
   }
 

@@ -57,7 +57,15 @@ test('the guide claims neither harm nor recovery that the numbers do not show', 
   expect(guide({ cheating: 'loud', is_defended: true, rounds: [...rounds, round(20, 'loud', true)] }).title).toBe(
     'The model holds',
   );
-  expect(damageOf([...HONEST, { ...round(0, 'loud'), of: 0 }], 0)).toBeNull();
+  expect(damageOf([...HONEST, { ...round(0, 'loud'), of: 9 }], 0)).toBeNull();
+});
+
+test('the guide leads on if the model does not recover', () => {
+  const rounds = [...LOUD, ...Array<RoundResult>(15).fill(round(9, 'loud', true))];
+  expect(guide({ cheating: 'loud', is_defended: true, rounds })).toMatchObject({
+    say: expect.stringContaining('100% were right, now 45%'),
+    next: { label: 'Next: the end' },
+  });
 });
 
 test('the next button waits for a round and for a saboteur who shouts, and the training can be stopped', () => {

@@ -20,7 +20,7 @@ export const End = ({ view }: Lesson): JSX.Element => (
         <p class="score">
           <b>0</b> photos
         </p>
-        <p>The laptop only heard how many you took, and how many of them the model got right.</p>
+        <p>The laptop only heard how many you took, how many the model got right, and whether you cheated.</p>
       </section>
       <section class="card">
         <p class="score">

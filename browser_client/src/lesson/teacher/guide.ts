@@ -31,6 +31,8 @@ const DEFEND = action('Defend the model', { type: 'defend', is_defended: true },
 const FINISH = goTo('Next: the end', 'end');
 /** Rounds after which the guide leads on, whatever the numbers show. */
 const ENOUGH_ROUNDS = 3;
+/** Rounds that the guide waits for the model to recover. */
+const PATIENT_ROUNDS = 15;
 
 export const readyPhones = ({ phones }: TeacherView): number =>
   phones.filter(({ state }) => state !== 'away' && state !== 'photos').length;
@@ -161,10 +163,13 @@ function cheatingLines(view: TeacherView, since: number): Guide {
     const next = loudRounds < ENOUGH_ROUNDS ? ONCE : DEFEND;
     return lines('The saboteurs shout', `${numbers} Look at the bars: can you spot the shouting?`, next, HONEST);
   }
+  const defendedRounds = rounds.slice(since).filter((round) => round.is_defended).length;
   if (damage === null || damage.isHarmed || !rounds.at(-1)!.is_defended) {
     const say =
-      'Take 2, 3 and 100: the average is 35, but the middle value is 3. Will the middle value help our model?';
-    return lines('The laptop takes the middle value', say, KEEP, HONEST);
+      defendedRounds < PATIENT_ROUNDS
+        ? 'Of 2, 3 and 100, the average is 35, but the middle value is 3. In that spirit, the laptop now ignores changes that are far from the others.'
+        : `${numbers} Even the middle value has limits: it works best if the honest phones have similar photos.`;
+    return lines('The laptop takes the middle value', say, defendedRounds < PATIENT_ROUNDS ? KEEP : FINISH, HONEST);
   }
   const course = damage.wasHarmed
     ? `Right answers fell to ${percent(damage.lowest)} and are back at ${percent(damage.now)}.`

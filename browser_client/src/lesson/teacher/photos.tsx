@@ -73,7 +73,7 @@ export function TestPhotos({ view, api, attempt, send, problem }: Lesson): JSX.E
     for (const file of files) {
       const photo = await shrunk(file);
       if (photo === null) unread.push(file.name);
-      else await api.upload(`lesson/photos?thing=${thing}`, await photo.arrayBuffer(), anything);
+      else await api.upload(`lesson/photos?thing=${thing}`, await photo.arrayBuffer(), anything, photo.type);
     }
     if (unread.length > 0)
       throw new GatewayError('photo', `This browser cannot read ${shortList(unread, 2)}. Choose JPEG or PNG files.`);

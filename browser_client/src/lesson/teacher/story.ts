@@ -4,9 +4,12 @@ import type { RoundResult } from '../../schemas/generated/lesson';
 /** A round whose right answers are counted. `share` is their part of all answers, from 0 to 1. */
 export type Score = RoundResult & { readonly round: number; readonly share: number };
 
-/** Return the rounds with a count. Phones report theirs a moment after the round. */
+/** Return the rounds with a count. Phones report one by one, so the newest round counts once most have done so. */
 export const scoresOf = (rounds: readonly RoundResult[]): readonly Score[] =>
-  rounds.flatMap((result, round) => (result.of > 0 ? [{ ...result, round, share: result.right / result.of }] : []));
+  rounds.flatMap((result, round) => {
+    const awaited = round === rounds.length - 1 ? (rounds[round - 1]?.of ?? 0) / 2 : 0;
+    return result.of > 0 && result.of >= awaited ? [{ ...result, round, share: result.right / result.of }] : [];
+  });
 
 /** Return the first round from `since` on with this kind of cheating, or -1. */
 export const firstWith = (rounds: readonly RoundResult[], cheating: 'quiet' | 'loud', since: number): number =>
