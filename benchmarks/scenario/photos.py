@@ -31,17 +31,15 @@ SMALLEST = 600
 KINDS = {
     "apple": "food/fruit/apple_*",
     "ball": "sports/*ball sports/soccer",
-    "car": "vehicles/auto/* vehicles/emergency/sedan_police",
+    "car": "vehicles/auto/*",
     "coin": "symbols/money/*/coins/*",
     "cup": "household/dishes/mug household/dishes/glass household/dishes/pitcher_small household/dishes/teapot",
     "flower": "plants/flowers/*",
     "guitar": "hobbies/music/string/guitar*",
-    "hat": "clothes/hats/* clothes/t_baseballcap",
     "pen": "household/arttools/highlighter household/arttools/pen_dryerase household/tools/paintbrush_large",
-    "shirt": "clothes/t_*shirt clothes/t_jacket",
     "wrench": "household/tools/wrench* household/tools/plyers",
 }
-"""Things of which Tux Paint has at least three different objects, with the patterns of their files."""
+"""Things of which Tux Paint has at least three photographed objects, with the patterns of their files."""
 
 
 def things() -> list[Path]:

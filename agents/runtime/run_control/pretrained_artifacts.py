@@ -11,6 +11,7 @@ from typing import Final
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, STEP_HALF
 from fedbus.artifacts.model_input import assumed_pixels
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
 from fedbus.artifacts.suggested_build import missing_package
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
@@ -48,9 +49,9 @@ def pretrained_artifacts(
         return folder
     report(f"building {model} for the training, once on this machine: {folder}")
     try:
-        from fedbus.artifacts.building.build import build_artifacts
-        from fedbus.artifacts.options import BuildOptions
+        from fedbus.artifacts.building.build import Buildable, build_artifacts
         from fedbus.artifacts.sources.image_classifier import load_base
+        from fedbus.artifacts.sources.mobilenet import load_mobilenet
         from fedbus.artifacts.sources.saved_models import model_folder
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
@@ -58,7 +59,11 @@ def pretrained_artifacts(
     rate = LEARNING_RATE if classes is None else BuildOptions.learning_rate
     options = BuildOptions(TRAINED, backbone_dtype=FROZEN, engines=(STEP, STEP_HALF), learning_rate=rate)
     command = f"fedbus artifacts build --model {model} --train {TRAINED} --backbone-dtype {FROZEN}"
-    base = load_base(model_folder(model, cache_folder(), report=report), classes=classes, stage=stage)
+    base: Buildable
+    if model == FEW_PHOTOS_MODEL:
+        base = load_mobilenet(classes, stage=stage)
+    else:
+        base = load_base(model_folder(model, cache_folder(), report=report), classes=classes, stage=stage)
     if assumed := assumed_pixels(build_artifacts(base, options, folder, command=command, stage=stage)):
         report(assumed)
     return folder

@@ -23,7 +23,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ArtifactManifest, BuildInfo, load_manifest
 from fedbus.artifacts.model_input import assumed_pixels, form_of, quantity_of
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
-from fedbus.artifacts.options import BuildOptions, Option, parse_mode
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions, Option, parse_mode
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested, missing_package
 from fedbus.data.class_names import as_given, read_class_names
@@ -167,6 +167,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         return load_function(model, classes=classes, quantity=quantity, examples=examples, seed=options.seed)
     try:
         from fedbus.artifacts.sources.image_classifier import load_base
+        from fedbus.artifacts.sources.mobilenet import load_mobilenet
         from fedbus.artifacts.sources.saved_models import model_folder
         from fedbus.artifacts.sources.text_models import (
             is_language_model,
@@ -176,6 +177,8 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         )
     except ModuleNotFoundError as error:
         raise missing_package(error) from error
+    if model == FEW_PHOTOS_MODEL and quantity is None:
+        return load_mobilenet(classes, stage=stage)
     model = model_folder(model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True))
     if quantity is None and is_text_classifier(model):
         frozen = parse_mode(options.mode).kind.startswith("head")

@@ -1,0 +1,111 @@
+"""Prepare the folder with a lesson's model, and find the artifacts in it.
+
+The folder has ordinary artifacts for each number of things. It contains only plain files, so a teacher can carry it to
+a computer without torch and without internet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.tools.lesson.messages import FEWEST_THINGS, MOST_THINGS
+from fedbus.agents.tools.lesson.recipe import head_loss
+from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
+from fedbus.artifacts.manifest import STEP, load_manifest
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
+from fedbus.artifacts.suggested_build import missing_package
+
+_BUILD = "MobileNetV3 for lessons 1"
+"""Name of the model in its artifacts. Increase the number if earlier folders no longer fit the recipe."""
+_COMMAND = "fedbus lesson --prepare"
+_ELSEWHERE = f"run `{_COMMAND}` on a computer with internet, and copy the folder that it names"
+_FOLDERS = {things: f"{things}-things" for things in range(FEWEST_THINGS, MOST_THINGS + 1)}
+
+
+def default_folder() -> Path:
+    """Return the folder of the model in this account's cache."""
+    return cache_folder() / "lesson-model"
+
+
+def is_prepared(folder: Path) -> bool:
+    """Return whether a folder has undamaged artifacts for each number of things."""
+    return all(_has_artifacts(folder, things) for things in _FOLDERS)
+
+
+def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
+    """Download the model, and build those of its artifacts that the folder lacks or that are damaged.
+
+    Args:
+        folder: a new or empty folder, or one that this function has written to.
+        report: called with a line before each slow part.
+
+    Raises:
+        FedbusError: the folder has other content or cannot be written, or torch or the hub is not available.
+    """
+    missing = [things for things in _FOLDERS if not _has_artifacts(folder, things)]
+    if not missing:
+        return
+    if _is_foreign(folder):
+        raise ExportError(
+            f"{folder} contains something else than a lesson's model",
+            hint=f"name the folder that `{_COMMAND}` wrote, or a new one",
+        )
+    report(f"loading {FEW_PHOTOS_MODEL} from the Hugging Face hub (10 MB)")
+    lacks = f"{folder} has no complete model for a lesson"
+    try:
+        from fedbus.artifacts.building.build import build_artifacts
+        from fedbus.artifacts.sources.mobilenet import FEATURE_LENGTH, load_mobilenet
+    except ModuleNotFoundError as error:
+        needed = missing_package(error)
+        raise ExportError(f"{lacks}, and {needed.message}", hint=f"{needed.hint}; or {_ELSEWHERE}") from error
+    # Phones have no WebGPU over plain HTTP, so they need no files for it.
+    options = BuildOptions("head", backbone_dtype="float16", engines=(STEP,))
+    for things in missing:
+        try:
+            model = load_mobilenet([f"thing {number + 1}" for number in range(things)])
+        except ExportError as error:
+            raise ExportError(
+                f"{lacks}, and {FEW_PHOTOS_MODEL} cannot be downloaded from the Hugging Face hub",
+                hint=f"connect to the internet; or {_ELSEWHERE}",
+            ) from error
+        report(f"building the model for {things} things")
+        model = replace(model, name=_BUILD, loss=partial(head_loss, feature_length=FEATURE_LENGTH))
+        build_artifacts(model, options, folder / _FOLDERS[things], command=_COMMAND)
+
+
+def artifacts_for(folder: Path, things: int) -> Path:
+    """Return the artifacts for 2 to 5 things, after a check of their files. Only the head is trained. It starts at 0.
+
+    Raises:
+        ManifestError: the folder lacks them, they are damaged, or they are not those of this version's lessons.
+    """
+    artifacts = folder / _FOLDERS[things]
+    hint = f"copy the folder again, or {_ELSEWHERE}"
+    try:
+        manifest = load_manifest(artifacts)
+    except (ManifestError, ArtifactIntegrityError, OSError) as error:
+        why = error if isinstance(error, OSError) else error.message
+        raise ManifestError(f"{folder} has no complete model for a lesson: {why}", hint=hint) from error
+    if manifest.base.get("name") != _BUILD or len(manifest.model.classes) != things:
+        raise ManifestError(f"{artifacts} has another model than this version's lessons need", hint=_ELSEWHERE)
+    return artifacts
+
+
+def _has_artifacts(folder: Path, things: int) -> bool:
+    try:
+        artifacts_for(folder, things)
+    except ManifestError:
+        return False
+    return True
+
+
+def _is_foreign(folder: Path) -> bool:
+    """Return whether a path is a file, or a folder with visible content and none of a lesson's model."""
+    if not folder.is_dir():
+        return folder.exists()
+    names = {path.name for path in folder.iterdir() if not path.name.startswith(".")}
+    return bool(names) and names.isdisjoint(_FOLDERS.values())

@@ -1,0 +1,79 @@
+"""How the phones of a lesson train, and how its saboteurs cheat.
+
+The class has to see three things: the model learns at once, shouting saboteurs ruin it, and a robust rule repairs it.
+Three choices make that hold for any number of phones and earlier rounds:
+
+- Weight decay lets each round forget about 40 % of the model. So a long honest past does not protect the model, and a
+  long attack does not delay its recovery.
+- The loss has a high temperature, so an update hardly depends on how wrong the model is. Otherwise, the honest phones
+  undo an attack in the next round, and the curve jumps up and down.
+- About a fifth of the phones cheat, so that one ``LOUDNESS`` suits all classes.
+
+``python -m benchmarks.bench_lesson`` measures the result.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from fedbus.agents.core.learning.augment import default_augmentation
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.strategies.krum import MultiKrum
+from fedbus.agents.tools.lesson.messages import MAX_PHOTOS
+
+if TYPE_CHECKING:
+    from torch import Tensor
+
+FEWEST_TO_CHEAT = 3
+"""Fewest phones of which the honest ones are a majority."""
+LOUDNESS = 10
+"""Factor by which a shouting saboteur multiplies its update."""
+_EPOCHS, _LEARNING_RATE, _WEIGHT_DECAY = 3, 0.25, 0.6
+
+
+def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
+    """Return the settings of one round. Each step of a phone takes all its photos, and all phones count the same.
+
+    Args:
+        phones: the number of phones that get a task.
+        things: the number of things.
+        is_defended: average only the half of the updates that are most alike, instead of all.
+    """
+    config = RunConfig(
+        rounds=1,
+        users=phones,
+        images_per_user=1,
+        labelling=LabellingSpec(error_rate=0),
+        equal_weights=True,
+        training=TrainingSpec(
+            select="all",
+            augmentations=0,
+            augmentation=default_augmentation(),
+            batch_size=things * MAX_PHOTOS,
+            epochs=_EPOCHS,
+            learning_rate=_LEARNING_RATE,
+            learning_rate_decay=1,
+            weight_decay=_WEIGHT_DECAY,
+        ),
+    )
+    # By default, Multi-Krum keeps all of up to four updates, also that of a saboteur.
+    defence = {"strategy": MultiKrum.NAME, "strategy_settings": {"keep": max(2, phones // 2)}}
+    return config.model_copy(update=defence) if is_defended else config
+
+
+def saboteurs_among(phones: int) -> int:
+    """Return how many of so many phones cheat: 1 of 3 to 6, 2 of 7 to 11, and 6 of 30."""
+    return 0 if phones < FEWEST_TO_CHEAT else (phones + 3) // 5
+
+
+def head_loss(logits: Tensor, targets: Tensor, *, feature_length: float) -> Tensor:
+    """Return the cross-entropy at a high temperature, for logits and class probabilities [photos, things].
+
+    Each thing counts the same, whatever its number of photos. The factor makes the learning rate independent of the
+    temperature and of the features' L2 norm. The model's folder contains this loss: see ``model_folder._BUILD``.
+    """
+    things = logits.shape[1]
+    # Weights grow with the temperature. With this one, a phone's bars show a clear answer for a clear photo.
+    temperature = 16 * things
+    of_things = (targets * (logits / temperature).log_softmax(1)).sum(0) / targets.sum(0).clamp(min=1)
+    return -of_things.mean() * (temperature / feature_length) ** 2
