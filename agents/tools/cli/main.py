@@ -15,6 +15,7 @@ from fedbus.bus.errors import FedbusError
 COMMANDS = {
     "Run": {
         "demo": "fedbus.agents.tools.cli.demo:demo",
+        "lesson": "fedbus.agents.tools.cli.lesson:lesson",
         "simulate": "fedbus.agents.tools.cli.simulate:simulate_command",
         "sweep": "fedbus.agents.tools.cli.sweep:sweep",
         "fork": "fedbus.agents.tools.cli.fork:fork",

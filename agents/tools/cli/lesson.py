@@ -1,0 +1,76 @@
+"""``fedbus lesson``: prepare the small model, and serve the pages of a lesson until Ctrl-C."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import signal
+import threading
+import webbrowser
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT
+from fedbus.agents.tools.cli.console import console, print_notice
+from fedbus.agents.tools.cli.interruption import until_interrupted
+from fedbus.agents.tools.lesson import model_folder
+from fedbus.agents.tools.lesson.messages import Deleted
+from fedbus.agents.tools.lesson.service import serve_lessons
+from fedbus.bus.broker.server import check_port_free
+from fedbus.bus.errors import PortTakenError
+from fedbus.bus.process.logs import configure
+
+
+def lesson(
+    model: Annotated[
+        Path | None,
+        typer.Option(show_default="in fedbus's cache", help="Folder of the small model. It can be copied."),
+    ] = None,
+    prepare: Annotated[
+        bool, typer.Option("--prepare", help="Only download and build the model, for a school without internet.")
+    ] = False,
+    host: Annotated[str, typer.Option(help="IP address on which the lesson listens.")] = "0.0.0.0",
+    port: Annotated[
+        int | None,
+        typer.Option(
+            min=0, max=65_535, show_default=f"{DEFAULT_GATEWAY_PORT} if it is free", help="Port. 0: any free port."
+        ),
+    ] = None,
+    opens: Annotated[bool, typer.Option("--open/--no-open", help="Open the teacher's page in the browser.")] = True,
+) -> None:
+    """Let the phones of a class train one model. The teacher's page leads through the lesson."""
+    folder = model or model_folder.default_folder()
+    if not model_folder.is_prepared(folder):
+        model_folder.prepare(folder, report=print_notice)
+    if prepare:
+        console.print(f"The model is in {folder}. With a copy of it: fedbus lesson --model FOLDER", soft_wrap=True)
+        return
+    configure("lesson", level=logging.WARNING)
+
+    def on_ready(link: str, deleted: Deleted | None) -> None:
+        if deleted is not None:
+            console.print("The lesson is deleted. Open another one on the page, or stop with Ctrl-C.", soft_wrap=True)
+            return
+        console.print(f"The teacher's page, not for the class: {link}", soft_wrap=True)
+        console.print("Keep this window open. Ctrl-C stops the lesson and deletes it.", soft_wrap=True)
+        if opens:
+            # Some browsers return only when they are closed.
+            threading.Thread(target=webbrowser.open, args=(link,), daemon=True).start()
+
+    # Closing the terminal also deletes the lesson.
+    signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
+    asyncio.run(until_interrupted(serve_lessons(folder, host, _port(host, port), on_ready)))
+
+
+def _port(host: str, wanted: int | None) -> int:
+    """Return the wanted port if it is free. By default, use the usual port or else any."""
+    port = DEFAULT_GATEWAY_PORT if wanted is None else wanted
+    try:
+        check_port_free(host, port, hint="choose another port with --port, or leave it out")
+    except PortTakenError:
+        if wanted is None:
+            return 0
+        raise
+    return port

@@ -1,0 +1,325 @@
+"""The rules of a lesson: who has a seat, who trains, who cheats, and what projector and phones show.
+
+This module does no I/O. ``now`` is a time in seconds on a monotonic clock.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from math import inf
+from typing import Literal, get_args
+
+from fedbus.agents.tools.lesson.messages import (
+    MAX_PHONES,
+    MAX_PHOTOS,
+    MAX_ROUNDS,
+    POLL_S,
+    Cheating,
+    Deleted,
+    OwnScore,
+    PhoneDot,
+    PhoneReport,
+    PhoneState,
+    PhoneView,
+    RoundResult,
+    ShownPhoto,
+    Step,
+    TeacherView,
+    Training,
+)
+from fedbus.agents.tools.lesson.recipe import FEWEST_TO_CHEAT, LOUDNESS, saboteurs_among
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.values import Ref
+
+ANIMALS = (
+    *("Otter", "Fox", "Panda", "Owl", "Tiger", "Koala", "Dolphin", "Badger", "Falcon", "Zebra", "Lynx", "Penguin"),
+    *("Beaver", "Gecko", "Heron", "Llama", "Moose", "Puffin", "Rabbit", "Seal", "Toucan", "Wolf", "Bison", "Crane"),
+    *("Deer", "Eagle", "Giraffe", "Hedgehog", "Jaguar", "Kiwi", "Lemur", "Meerkat", "Orca", "Parrot", "Raven", "Swan"),
+    *("Turtle", "Bear", "Cheetah", "Lion"),
+)[:MAX_PHONES]
+SILENT_S = 2 * POLL_S
+"""Seconds without a request after which a phone counts as away."""
+QUORUM = 0.8
+"""Fraction of the phones that a round waits for. Phones that have missed their previous round do not count."""
+_LEVELS: tuple[Cheating, ...] = get_args(Cheating)
+
+
+class LessonError(FedbusError):
+    """The lesson cannot do this now. The message says why, and what to do."""
+
+    code = "lesson"
+
+
+@dataclass(eq=False)
+class Phone:
+    """A phone with a seat.
+
+    Attributes:
+        token: ID of its token.
+        seen: time of its latest request.
+        progress: how far it is in the round that has begun last.
+        has_missed: it did not send an update in the latest round in which it had a task.
+    """
+
+    token: str
+    animal: str
+    seen: float
+    report: PhoneReport = field(default_factory=lambda: PhoneReport(photos=(), is_loaded=False))
+    progress: Literal["learning", "sent"] | None = None
+    sent: int = 0
+    has_missed: bool = False
+    is_saboteur: bool = False
+
+
+@dataclass
+class Model:
+    """A model of the lesson, and how it was made.
+
+    Attributes:
+        weights: the trained parameters.
+        spec: a ``TaskSpec`` that names these weights, with which phones predict.
+        guesses: the predicted thing for each test photo, by the photo's ID.
+        own_scores: what the phones have reported about their own photos, by token.
+    """
+
+    weights: Ref
+    spec: Ref
+    changes: tuple[float, ...] = ()
+    cheating: Cheating = "none"
+    is_defended: bool = False
+    guesses: dict[str, int] = field(default_factory=dict)
+    own_scores: dict[str, OwnScore] = field(default_factory=dict)
+
+    def result(self, photos: dict[str, int]) -> RoundResult:
+        """Return the model's result for test photos, given as their things by ID. Without any, use the phones'."""
+        guesses = tuple(self.guesses[photo] for photo in photos)
+        own = self.own_scores.values()
+        right = sum(guess == thing for guess, thing in zip(guesses, photos.values(), strict=True))
+        return RoundResult(
+            right=right if photos else sum(min(score.right, score.of) for score in own),
+            of=len(photos) or sum(score.of for score in own),
+            guesses=guesses,
+            changes=self.changes,
+            cheating=self.cheating,
+            is_defended=self.is_defended,
+        )
+
+
+@dataclass
+class Classroom:
+    """The state of a lesson.
+
+    Attributes:
+        code: the digits with which phones join.
+        deleted: what was deleted at the end of the previous lesson.
+        artifacts: manifest of the model; None until the lesson is open.
+        phones: by the ID of their token.
+        models: the untrained model, and that of each round.
+        test_photos: the thing of each test photo, by ID.
+        failure: why the latest round has no model.
+        revealed: the animals of all phones that have been saboteurs.
+    """
+
+    code: str
+    deleted: Deleted | None = None
+    things: tuple[str, ...] = ()
+    artifacts: Ref | None = None
+    step: Step = "join"
+    phones: dict[str, Phone] = field(default_factory=dict)
+    models: list[Model] = field(default_factory=list)
+    test_photos: dict[str, int] = field(default_factory=dict)
+    training: Training = "stopped"
+    is_in_round: bool = False
+    failure: str = ""
+    cheating: Cheating = "none"
+    revealed: set[str] = field(default_factory=set)
+    is_defended: bool = False
+    is_over: bool = False
+
+    # The teacher
+
+    def check_things(self, things: Sequence[str]) -> None:
+        """Check that the lesson can be opened with these things.
+
+        Raises:
+            LessonError: two things have one name, or the class has begun with other things.
+        """
+        if len({thing.casefold() for thing in things}) < len(things):
+            raise LessonError("Two things have the same name. Give each its own.")
+        if self.is_in_round or len(self.models) > 1 or any(any(phone.report.photos) for phone in self.phones.values()):
+            raise LessonError("The phones have photos of the things already. End the lesson to choose other things.")
+
+    def open(self, things: Sequence[str], artifacts: Ref, untrained: Model) -> None:
+        """Open the lesson, or correct its things. That removes the test photos."""
+        self.check_things(things)
+        self.things, self.artifacts, self.models = tuple(things), artifacts, [untrained]
+        self.test_photos, self.deleted = {}, None
+
+    def check_open(self) -> None:
+        """Raise LessonError unless the teacher has named the things, and has not ended the lesson."""
+        if self.is_over or not self.things:
+            raise LessonError("The lesson is over." if self.is_over else "The teacher has not opened the lesson yet.")
+
+    def check_test_photo(self, thing: int) -> None:
+        """Raise LessonError unless the lesson has this thing, and room for another test photo of it."""
+        self.check_open()
+        if not 0 <= thing < len(self.things):
+            raise LessonError("The lesson has no such thing. Reload the page.")
+        if sum(shown == thing for shown in self.test_photos.values()) >= MAX_PHOTOS:
+            raise LessonError(f"A thing can have {MAX_PHOTOS} test photos. Remove one first.")
+
+    def go_to(self, step: Step) -> None:
+        """Show another step."""
+        self.step = step
+        if step == "end":
+            self.training = "stopped"
+
+    def set_cheating(self, cheating: Cheating, now: float, choice: random.Random) -> None:
+        """Set what saboteurs may do. Ready phones are chosen at random until enough of them are saboteurs.
+
+        Raises:
+            LessonError: too few phones are ready.
+        """
+        ready = self.ready(now)
+        if cheating != "none" and not (wanted := saboteurs_among(len(ready))):
+            raise LessonError(f"Cheating needs {FEWEST_TO_CHEAT} phones with photos. Ask the class to open the page.")
+        chosen: list[Phone] = []
+        if cheating != "none":
+            choice.shuffle(ready)
+            chosen = sorted(ready, key=lambda phone: not phone.is_saboteur)[:wanted]
+        for phone in self.phones.values():
+            phone.is_saboteur = phone in chosen
+        self.cheating = cheating
+        self.revealed |= {phone.animal for phone in chosen}
+
+    # The phones
+
+    def seat(self, token: str, now: float, choice: random.Random) -> None:
+        """Give a phone a seat. In a full lesson, it replaces the phone that has been away longest.
+
+        Raises:
+            LessonError: the lesson is not open, or all its phones are here.
+        """
+        self.check_open()
+        if len(self.phones) >= MAX_PHONES:
+            # A locked phone with photos is the last to lose its seat.
+            away = [phone for phone in self.phones.values() if now - phone.seen > SILENT_S]
+            if not away:
+                raise LessonError(f"The lesson has its {MAX_PHONES} phones. Share one with your neighbour.")
+            del self.phones[min(away, key=lambda phone: (any(phone.report.photos), phone.seen)).token]
+        taken = {phone.animal for phone in self.phones.values()}
+        self.phones[token] = Phone(token, choice.choice([name for name in ANIMALS if name not in taken]), now)
+
+    def take_report(self, phone: Phone, report: PhoneReport) -> None:
+        """Replace a phone's report."""
+        phone.report = report
+        if report.score is not None and report.score.round < len(self.models):
+            self.models[report.score.round].own_scores[phone.token] = report.score
+
+    def state_of(self, phone: Phone, now: float) -> PhoneState:
+        """Return what a phone is doing."""
+        report = phone.report
+        if report.is_away or now - phone.seen > SILENT_S:
+            return "away"
+        has_photos = len(report.photos) == len(self.things) and all(report.photos)
+        return (phone.progress or "ready") if has_photos and report.is_loaded else "photos"
+
+    def ready(self, now: float) -> list[Phone]:
+        """Return the phones that can train."""
+        return [phone for phone in self.phones.values() if self.state_of(phone, now) not in ("away", "photos")]
+
+    def cheats(self, phone: Phone) -> Cheating:
+        """Return how a phone says that it cheats, as far as it may."""
+        return min(phone.report.cheats, self.cheating if phone.is_saboteur else "none", key=_LEVELS.index)
+
+    # The rounds
+
+    def begin_round(self, now: float) -> list[Phone]:
+        """Begin a round if the teacher wants one and phones are ready, and return its phones."""
+        if self.training == "stopped" or self._obstacle(now):
+            return []
+        ready, self.is_in_round = self.ready(now), True
+        for phone in self.phones.values():
+            phone.progress = "learning" if phone in ready else None
+        return ready
+
+    def end_round(self, phones: Sequence[Phone], result: Model | str) -> None:
+        """End a round with its model, or with the reason why it has none. Then the next round repeats it."""
+        self.is_in_round, self.failure = False, result if isinstance(result, str) else ""
+        for phone in phones:
+            phone.has_missed = phone.progress != "sent"
+            if phone.has_missed:
+                # A phone that is awake gets another view, and is back with its next request.
+                phone.progress, phone.seen = None, -inf
+        if isinstance(result, Model):
+            self.models.append(result)
+            if self.training == "once":
+                self.training = "stopped"
+
+    def _obstacle(self, now: float) -> str:
+        if len(self.models) > MAX_ROUNDS:
+            return f"A lesson has at most {MAX_ROUNDS:,} rounds. End it, and open a new one."
+        return "" if self.ready(now) else "No phone is ready. A phone needs the page open, and a photo of each thing."
+
+    # The views
+
+    def phone_view(self, phone: Phone, now: float) -> PhoneView:
+        """Return what a phone shows, with an empty tag."""
+        assert self.artifacts is not None, "phones join only an open lesson"
+        return PhoneView(
+            tag="",
+            animal=phone.animal,
+            things=self.things,
+            step=self.step,
+            is_over=self.is_over,
+            artifacts=self.artifacts,
+            round=len(self.models) - 1,
+            model=self.models[-1].spec,
+            state=self.state_of(phone, now),
+            sent=phone.sent,
+            update_bytes=self.models[-1].weights.size,
+            may_cheat=self.cheating if phone.is_saboteur else "none",
+            loudness=LOUDNESS,
+            is_defended=self.models[-1].is_defended,
+        )
+
+    def teacher_view(self, addresses: Sequence[str], now: float) -> TeacherView:
+        """Return what the projector shows, with an empty tag."""
+        phones = self.phones.values()
+        counted = [phone.report.photos for phone in phones if len(phone.report.photos) == len(self.things)]
+        saboteurs = sum(phone.is_saboteur for phone in phones)
+        return TeacherView(
+            tag="",
+            addresses=tuple(addresses),
+            code=self.code,
+            things=self.things,
+            step=self.step,
+            is_over=self.is_over,
+            phones=tuple(PhoneDot(animal=phone.animal, state=self.state_of(phone, now)) for phone in phones),
+            photos=tuple(sum(photos[thing] for photos in counted) for thing in range(len(self.things))),
+            test_photos=tuple(ShownPhoto(id=photo, thing=thing) for photo, thing in self.test_photos.items()),
+            rounds=tuple(model.result(self.test_photos) for model in self.models),
+            training=self.training,
+            is_in_round=self.is_in_round,
+            problem="" if self.training == "stopped" else self._obstacle(now) or self.failure,
+            cheating=self.cheating,
+            saboteurs=saboteurs or saboteurs_among(len(self.ready(now))),
+            shouting=sum(self.cheats(phone) == "loud" for phone in phones),
+            revealed=tuple(sorted(self.revealed)) if self.step == "end" else (),
+            loudness=LOUDNESS,
+            is_defended=self.is_defended,
+            update_bytes=self.models[-1].weights.size if self.models else 0,
+            deleted=self.deleted,
+        )
+
+
+def quorum_among(phones: Sequence[Phone]) -> int:
+    """Return how many updates close a round of these phones. Rounding down lets even one of two phones be locked."""
+    return max(1, int(QUORUM * sum(not phone.has_missed for phone in phones)))
+
+
+def worst(cheating: Sequence[Cheating]) -> Cheating:
+    """Return the worst of what phones did."""
+    return max(cheating, key=_LEVELS.index, default="none")

@@ -1,0 +1,53 @@
+"""Predict the teacher's test photos with each model of a lesson. The frozen layers run once for each photo."""
+
+from __future__ import annotations
+
+import io
+import threading
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+
+from fedbus.agents.core.learning.interfaces import Tensor
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.runtime.engines import open_engine
+from fedbus.artifacts.manifest import artifact_paths, load_manifest
+from fedbus.artifacts.model_input import input_of
+from fedbus.data.images.decoding import read_image
+
+
+class Predictor:
+    """The model of an artifacts folder. Its methods block, and may be called from several threads.
+
+    Raises:
+        FedbusError: the folder is damaged.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.manifest = folder, load_manifest(folder)
+        self._input = input_of(self.manifest)
+        self._task_type = open_task_type(self.manifest.kind, self.manifest.model)
+        self._engine = open_engine(self.manifest, artifact_paths(self.manifest, folder))
+        self._lock = threading.Lock()
+
+    @property
+    def image_shape(self) -> tuple[int, int, int]:
+        """Height, width and channels of the images that the model takes."""
+        image = self._input.image
+        return image.height, image.width, image.channels
+
+    def features(self, photo: bytes) -> Tensor:
+        """Return what the frozen layers compute for an image file. Raise ImageFileError if it is unreadable."""
+        image = read_image(io.BytesIO(photo), self._input.image, self._input.resizing)
+        with self._lock:
+            return self._engine.features(self._task_type.inputs(image[None]))
+
+    def guesses(self, weights: bytes, features: Mapping[str, Tensor]) -> dict[str, int]:
+        """Return the class that the model with these trained parameters predicts for each photo."""
+        if not features:
+            return {}
+        with self._lock:
+            self._engine.begin(np.frombuffer(weights, np.float32), None)
+            outputs = self._engine.predict(np.concatenate(list(features.values())))
+        return dict(zip(features, self._task_type.predictions(outputs).tolist(), strict=True))

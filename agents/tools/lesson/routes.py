@@ -1,0 +1,171 @@
+"""The HTTP paths of a lesson. They replace those of the dashboard, whose events would tell a pupil who cheats."""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import random
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from typing import assert_never
+
+from pydantic import RootModel
+from starlette.requests import Request
+from starlette.responses import FileResponse, JSONResponse, PlainTextResponse, RedirectResponse, Response
+from starlette.routing import BaseRoute, Mount, Route, request_response
+
+from fedbus.agents.core.client_protocol.access import AccessRefusedError, Failures, Required
+from fedbus.agents.gateway.access import GRANT, address_of, refusal
+from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.request_body import read_body, read_bytes
+from fedbus.agents.gateway.run_control import Handler, reporting_errors
+from fedbus.agents.runtime.machine import network_addresses
+from fedbus.agents.tools.lesson import messages
+from fedbus.agents.tools.lesson.classroom import LessonError
+from fedbus.agents.tools.lesson.messages import MAX_PHOTO_BYTES, POLL_S, PhoneView, TeacherView
+from fedbus.agents.tools.lesson.rounds import Lesson
+from fedbus.bus.schemas.tokens import TokenLimits, new_token
+
+PAGE = "lesson.html"
+SEAT_H = 3
+"""Hours for which a phone's token is valid."""
+_LAST_POLL_S = 0.5
+"""Seconds for which a request waits once the lesson is over. A longer wait would delay the deletion."""
+_TABS = 4
+"""Connections of one phone. The gateway may still count that of a page that was reloaded."""
+_OF_CLIENTS = ("/ws", "/objects/{sha256}", "/healthz")
+"""The gateway's usual paths that a lesson keeps, besides the files of the page."""
+_PRIVATE = {"Cache-Control": "no-store"}
+
+
+class LessonRoutes:
+    """The endpoints for the teacher's page and the phones."""
+
+    def __init__(self, lesson: Lesson, driver: CoreDriver) -> None:
+        self._lesson, self._room, self._driver = lesson, lesson.room, driver
+        self._wrong_codes = Failures(driver.settings.max_failures)
+        self._choice = random.SystemRandom()
+
+    def among(self, usual: list[BaseRoute]) -> list[BaseRoute]:
+        """Return the lesson's routes, and those of the gateway that its clients need."""
+
+        def route(method: str, path: str, handler: Handler, role: Required | None = None) -> Route:
+            app = request_response(reporting_errors(handler))
+            endpoint = reporting_errors(handler) if role is None else self._driver.access.guard(role, app)
+            return Route(path, endpoint, methods=[method])
+
+        return [
+            route("GET", "/", self._page),
+            route("GET", "/{code:int}", self._short_address),
+            route("GET", "/lesson", self._teacher_view, "admin"),
+            route("POST", "/lesson/orders", self._order, "admin"),
+            route("POST", "/lesson/photos", self._add_photo, "admin"),
+            route("GET", "/lesson/photos/{photo}", self._photo),
+            route("GET", "/lesson/model.html", self._kept_model, "admin"),
+            route("POST", "/lesson/join", self._join),
+            route("GET", "/lesson/phone", self._phone_view, "train"),
+            route("POST", "/lesson/phone", self._report, "train"),
+            *(kept for kept in usual if isinstance(kept, Mount) or getattr(kept, "path", "") in _OF_CLIENTS),
+        ]
+
+    async def _page(self, _: Request) -> Response:
+        return FileResponse(self._driver.settings.static_dir / PAGE)
+
+    async def _short_address(self, request: Request) -> Response:
+        return RedirectResponse(f"./#/join?code={request.path_params['code']}")
+
+    async def _teacher_view(self, request: Request) -> Response:
+        scheme, (_, port) = request.url.scheme, request.scope["server"]
+        # Look again for each request, because the teacher may have switched to a hotspot.
+        addresses = [f"{scheme}://{host}:{port}/" for host in network_addresses(self._driver.settings.host)]
+        return await self._next_view(request, lambda now: self._room.teacher_view(addresses, now))
+
+    async def _order(self, request: Request) -> Response:
+        order, room = (await read_body(request, RootModel[messages.Order])).root, self._room
+        if not isinstance(order, messages.OpenLesson):
+            room.check_open()
+        match order:
+            case messages.OpenLesson():
+                await self._lesson.open(order.things)
+            case messages.GoToStep():
+                room.go_to(order.step)
+            case messages.SetTraining():
+                room.training = order.training
+            case messages.SetCheating():
+                room.set_cheating(order.cheating, time.monotonic(), self._choice)
+            case messages.SetDefence():
+                room.is_defended = order.is_defended
+            case messages.RemovePhoto():
+                self._lesson.remove_photo(order.photo)
+            case messages.EndLesson():
+                self._lesson.ended.set()
+            case _:
+                assert_never(order)
+        return self._done()
+
+    async def _add_photo(self, request: Request) -> Response:
+        thing = request.query_params.get("thing", "")
+        file = await read_bytes(request, "image/jpeg", MAX_PHOTO_BYTES)
+        await self._lesson.add_photo(int(thing) if thing.isdecimal() and len(thing) == 1 else -1, file)
+        return self._done()
+
+    async def _photo(self, request: Request) -> Response:
+        file = self._lesson.photos.get(request.path_params["photo"])
+        return Response(file, 200, _PRIVATE, "image/jpeg") if file else PlainTextResponse("no such photo\n", 404)
+
+    async def _kept_model(self, _: Request) -> Response:
+        headers = _PRIVATE | {"Content-Disposition": "attachment"}
+        return Response(await self._lesson.kept_model(), 200, headers, "text/html")
+
+    async def _join(self, request: Request) -> Response:
+        code = "".join((await read_body(request, messages.Joining)).code.split())
+        now, address = time.monotonic(), address_of(request.scope)
+        if self._wrong_codes.wait_s(address, now):
+            raise LessonError("There were too many wrong codes. Try again in a minute.")
+        if not hmac.compare_digest(code.encode(), self._room.code.encode()):
+            self._wrong_codes.count(address, now)
+            raise LessonError("That is not the code of this lesson. Look at the front, and try again.")
+        today = datetime.now(UTC)
+        token, record = new_token("train", limits=TokenLimits(clients=_TABS), expires=today + timedelta(hours=SEAT_H))
+        self._room.seat(record.id, now, self._choice)
+        # Only this gateway knows the token, so it ends with the lesson.
+        self._driver.access.table.learn(record, today)
+        self._lesson.notify()
+        return JSONResponse(messages.Seat(token=token).model_dump())
+
+    async def _phone_view(self, request: Request) -> Response:
+        if (phone := self._room.phones.get(request.scope[GRANT].name)) is None:
+            return _no_seat()
+        was = self._room.state_of(phone, now := time.monotonic())
+        phone.seen = now
+        if was != self._room.state_of(phone, now):
+            self._lesson.notify()
+        return await self._next_view(request, lambda now: self._room.phone_view(phone, now))
+
+    async def _report(self, request: Request) -> Response:
+        report = await read_body(request, messages.PhoneReport)
+        if (phone := self._room.phones.get(request.scope[GRANT].name)) is None:
+            return _no_seat()
+        self._room.take_report(phone, report)
+        return self._done()
+
+    def _done(self) -> Response:
+        self._lesson.notify()
+        return JSONResponse({})
+
+    async def _next_view(self, request: Request, view_at: Callable[[float], PhoneView | TeacherView]) -> Response:
+        """Answer as soon as the view has another tag than ``?after=``, or after ``POLL_S`` seconds."""
+        began = time.monotonic()
+        while True:
+            view = view_at(now := time.monotonic())
+            until = began + (_LAST_POLL_S if view.is_over else POLL_S)
+            tag = hashlib.sha256(view.model_dump_json().encode()).hexdigest()[:16]
+            if tag != request.query_params.get("after") or now >= until:
+                text = view.model_copy(update={"tag": tag}).model_dump_json()
+                return Response(text, 200, _PRIVATE, "application/json")
+            await self._lesson.change(until - now)
+
+
+def _no_seat() -> Response:
+    return refusal(AccessRefusedError("token", "this phone has no seat in the lesson"))

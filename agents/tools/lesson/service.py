@@ -1,0 +1,100 @@
+"""Serve one lesson after the other. Each has its own broker and agents in a temporary folder, which its end deletes."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Callable
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from pydantic import SecretStr
+
+from fedbus.agents.core.schemas.events import AGGREGATOR, DISPATCHER, LABELLER
+from fedbus.agents.gateway.service import running_gateway
+from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.runtime.connection import InstanceInfo
+from fedbus.agents.tools.lesson.classroom import Classroom, LessonError
+from fedbus.agents.tools.lesson.messages import CODE_DIGITS, Deleted
+from fedbus.agents.tools.lesson.rounds import Lesson
+from fedbus.agents.tools.lesson.routes import PAGE, LessonRoutes
+from fedbus.agents.tools.system.local_system import running_system
+from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.client import Bus
+from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.tasks import until
+from fedbus.bus.schemas.payload import GATEWAY, OPERATOR
+
+GOODBYE_S = 1.0
+"""Seconds in which the pages can read that the lesson is over. A phone that misses it finds its token refused later."""
+
+
+async def serve_lessons(model: Path, host: str, port: int, on_ready: Callable[[str, Deleted | None], None]) -> None:
+    """Serve lessons until cancelled. All have the same port, and the same link for the teacher.
+
+    Args:
+        model: the folder that ``model_folder.prepare`` has written.
+        on_ready: gets the teacher's link when a lesson can be opened, and what was deleted of the one before.
+
+    Raises:
+        LessonError: the page is not built.
+        FedbusError: see ``running_system`` and ``running_gateway``.
+    """
+    login = InstanceInfo(nats_url="", passwords=new_passwords())
+    # With a join token, a gateway on a loopback address asks for tokens too. Nobody gets this one.
+    settings = GatewaySettings(
+        host=host,
+        port=port,
+        join_token=SecretStr(secrets.token_urlsafe()),
+        operator_password=SecretStr(login.passwords[OPERATOR]),
+    )
+    if not (settings.static_dir / PAGE).is_file():
+        raise LessonError(f"{settings.static_dir} has no {PAGE}", hint="build the page: make setup")
+    deleted = None
+    while True:
+        smallest = 10 ** (CODE_DIGITS - 1)
+        room = Classroom(str(smallest + secrets.randbelow(9 * smallest)), deleted)
+        with temporary_folder("lesson") as store:
+            settings = settings.model_copy(update={"spool_dir": store / "spool", "data_dir": store / "data"})
+            port = await _serve(room, model, store, login, settings, on_ready)
+            size = sum(path.stat().st_size for path in store.rglob("*") if path.is_file())
+        if store.exists():
+            raise LessonError(f"the lesson's folder {store} could not be deleted", hint="delete it yourself")
+        settings = settings.model_copy(update={"port": port})
+        deleted = Deleted(
+            phones=len(room.phones),
+            updates=sum(phone.sent for phone in room.phones.values()),
+            models=len(room.models) - 1,
+            test_photos=len(room.test_photos),
+            bytes=size,
+        )
+
+
+async def _serve(
+    room: Classroom,
+    model: Path,
+    store: Path,
+    login: InstanceInfo,
+    settings: GatewaySettings,
+    on_ready: Callable[[str, Deleted | None], None],
+) -> int:
+    """Serve one lesson until the teacher ends it, and return its port."""
+    agents = (LABELLER, DISPATCHER, AGGREGATOR)
+    async with (
+        running_system(store, store / "logs", gateway_port=0, agreed=login, agents=agents) as system,
+        Bus.connect(system.connection.settings(), name="lesson") as bus,
+        Bus.connect(system.connection.settings(GATEWAY), name=GATEWAY) as gateways_bus,
+    ):
+        lesson = Lesson(bus, room, model)
+        async with running_gateway(
+            gateways_bus, settings, lambda driver, usual: LessonRoutes(lesson, driver).among(usual)
+        ) as url:
+            on_ready(login.model_copy(update={"gateway_url": url}).page("lesson"), room.deleted)
+            try:
+                await until(lesson.ended, lesson.train())
+            finally:
+                # The phones also delete their photos after Ctrl-C.
+                room.is_over = True
+                lesson.notify()
+                await asyncio.sleep(GOODBYE_S)
+    return urlsplit(url).port or 0
