@@ -20,6 +20,7 @@ export class Participation extends TabClient {
       makeWorker: (name) => new Worker(new URL('../training/worker.ts', import.meta.url), { type: 'module', name }),
       onChange: () => {
         this.#reloadIfStuck();
+        this.#guesses.receive(this.view.guesses);
         // Scripts that control the browser read this attribute, also while the tab is hidden and draws nothing.
         document.body.dataset.state = this.state;
         onChange();
@@ -56,37 +57,49 @@ export class Participation extends TabClient {
     super.pause();
   }
 
-  /** Predict the classes of a shard's examples with the model of a round. `guessesFor` then returns them. */
-  guess(run: string, spec: Ref, shard: Uint8Array<ArrayBuffer>): void {
-    this.trainer.post({ type: 'guess', id: this.#guesses.idFor(run, shard), spec, shard });
+  /** Predict the classes of a shard's examples with `model`, or the round's base model. `guessesFor` returns them. */
+  guess(run: string, spec: Ref, shard: Uint8Array<ArrayBuffer>, model?: Ref): void {
+    this.trainer.post({ type: 'guess', id: this.#guesses.idFor(run, shard), spec, model, shard });
   }
 
   /** Return the predictions for a shard by the newest model of the run that has made some, or null without any. */
   guessesFor(run: string, shard: Uint8Array | null): readonly (readonly Guess[])[] | null {
-    return this.#guesses.select(this.view.guesses, run, shard);
+    return this.#guesses.select(run, shard);
   }
 }
 
 type Guessed = Extract<TrainerEvent, { readonly type: 'guessed' }>;
+type GuessRequest = { readonly run: string; guesses: Guessed['guesses'] | null };
 
 /** Relates predictions to the own examples that they are for. The person may change the examples in the meantime. */
 export class OwnGuesses {
-  #id = 0;
-  #run = '';
-  #shard: Uint8Array | null = null;
+  #lastId = 0;
+  /** The request for each shard. It is forgotten with the shard. */
+  readonly #requests = new WeakMap<Uint8Array, GuessRequest>();
+  /** The requests that wait for an answer, by their id. */
+  readonly #waiting = new Map<number, GuessRequest>();
 
   /** Return the id with which to request predictions for a shard by a model of this run. */
   idFor(run: string, shard: Uint8Array): number {
-    if (run !== this.#run || shard !== this.#shard) {
-      this.#id += 1;
-      [this.#run, this.#shard] = [run, shard];
-    }
-    return this.#id;
+    const known = this.#requests.get(shard);
+    const request = known?.run === run ? known : { run, guesses: null };
+    this.#requests.set(shard, request);
+    this.#waiting.set(++this.#lastId, request);
+    return this.#lastId;
   }
 
-  /** Return the latest predictions if they are for this run and shard, otherwise null. */
-  select(latest: Guessed | null, run: string, shard: Uint8Array | null): Guessed['guesses'] | null {
-    return latest?.id === this.#id && run === this.#run && shard === this.#shard ? latest.guesses : null;
+  /** Keep the trainer's latest answer. */
+  receive(answer: Guessed | null): void {
+    const request = answer && this.#waiting.get(answer.id);
+    if (!request) return;
+    request.guesses = answer.guesses;
+    this.#waiting.delete(answer.id);
+  }
+
+  /** Return the latest predictions for this run and shard, or null without any. */
+  select(run: string, shard: Uint8Array | null): Guessed['guesses'] | null {
+    const request = shard && this.#requests.get(shard);
+    return request?.run === run ? request.guesses : null;
   }
 }
 

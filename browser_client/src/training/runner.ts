@@ -160,8 +160,8 @@ export class TaskRunner {
   }
 
   /**
-   * Predict the classes of a shard's examples with the base model of a round, in the same queue as the tasks. The
-   * promise never rejects.
+   * Predict the classes of a shard's examples with a model of a run, in the same queue as the tasks. The promise never
+   * rejects.
    */
   guess(command: GuessCommand): Promise<void> {
     const { own } = this.#admission;
@@ -169,13 +169,15 @@ export class TaskRunner {
     return this.#queue;
   }
 
-  async #guess({ id, spec, shard: bytes, top }: GuessCommand, own: OwnExamples | null): Promise<void> {
+  async #guess({ id, spec, model, shard: bytes, top }: GuessCommand, own: OwnExamples | null): Promise<void> {
     try {
       const round = await this.#rounds.get(spec);
       const { taskType, base, manifest } = round;
+      const other = model && (await this.objects.get(model, round.spec.run));
+      const weights = other ? readVector(other, base.length, 'the model') : base;
       const shard = bytes === null ? this.#shardOf(own!, round) : taskType.decode(bytes);
       const outputs = await this.engines.use(round.job, this.#ownResults, async (engine, layers) => {
-        await engine.begin(base, round.spec.learning_rate);
+        await engine.begin(weights, round.spec.learning_rate);
         const features = layers?.ofShard(shard, 0, shard.count) ?? engine.features(shard.inputs(), shard.count);
         return engine.predict(await features, shard.count);
       });

@@ -46,6 +46,8 @@ export type TrainerCommand =
       readonly spec: Ref;
       readonly shard: Uint8Array<ArrayBuffer> | null;
       readonly top?: number;
+      /** A model of the run that replaces the round's base model. A run's last model is the base of no round. */
+      readonly model?: Ref | undefined;
     };
 
 /** What the dashboard shows of a task whose data are loaded. */
