@@ -192,6 +192,7 @@ async def privacy(page: Page) -> None:
 async def new_run(page: Page) -> None:
     """Fill in the form for a new run."""
     await go(page, "new")
+    await page.get_by_text("More settings").click()
     await page.get_by_label("Name").fill("market")
     await page.get_by_label("Users", exact=True).fill("40")
     await page.get_by_label("Rounds", exact=True).fill("6")
@@ -266,8 +267,10 @@ async def take_part(page: Page) -> None:
 async def own_pictures(page: Page) -> None:
     """Show own images with the model's predictions."""
     await go(page, "train/own")
-    await page.locator("#own input[type=file]").set_input_files([photo(name) for name in OWN])  # type: ignore[arg-type]
-    await expect(page.locator("#own small").last).to_contain_text("%", timeout=60_000)
+    await page.get_by_label("Try a photo").set_input_files(photo(OWN[0]))  # type: ignore[arg-type]
+    for name in OWN:
+        await page.get_by_label(f"Add photos of {name}", exact=True).set_input_files(photo(name))  # type: ignore[arg-type]
+    await expect(page.locator("#own small")).to_contain_text(["%"] * len(OWN), timeout=60_000)
 
 
 def photo(name: str) -> dict[str, object]:

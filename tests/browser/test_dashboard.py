@@ -218,6 +218,7 @@ async def test_no_view_has_a_serious_accessibility_problem(
         assert await problems_of(page) == [], view
         # Wide tables scroll on their own. The page itself must not.
         assert await page.evaluate("document.documentElement.scrollWidth") == width, view
+        assert width > 360 or await low_controls(page) == [], view
     await context.close()
 
 
@@ -290,6 +291,17 @@ async def test_a_simulation_that_stopped_early_has_the_figures_of_its_report(
     await page.get_by_label("Metric").select_option("accuracy")
     await expect(page.locator("main")).not_to_contain_text("own images", ignore_case=True)
     await page.close()
+
+
+async def low_controls(page: Page) -> list[str]:
+    """Return the visible controls and links that are too low for a finger. Links within a sentence do not count."""
+    low = await page.locator("a:not(p a, .skip), .button, button, select, summary, input:not(.unseen)").evaluate_all(
+        """all => all
+            .map(each => (each.type === 'checkbox' && each.closest('label')) || each)
+            .filter(each => each.checkVisibility() && Math.round(each.getBoundingClientRect().height) < 44)
+            .map(each => each.outerHTML)"""
+    )
+    return list(low)
 
 
 async def problems_of(page: Page) -> list[str]:

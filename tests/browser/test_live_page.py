@@ -25,7 +25,7 @@ from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.schemas.tokens import new_token
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system
-from tests.browser.test_dashboard import AXE, problems_of
+from tests.browser.test_dashboard import AXE, low_controls, problems_of
 from tests.builders import config
 from tests.unit.agents.tools.analysis.test_table_usage import CLASSES, GERMAN, prepare_table, table
 
@@ -62,6 +62,8 @@ async def test_a_run_is_started_configured_and_cancelled_in_the_dashboard(
         await page.goto(f"{url}/#/?token={await admin(system)}")
         assert "token" not in page.url
         await page.get_by_role("link", name="New run").first.click()
+        await expect(page.locator("#new-run label:visible")).to_have_text(["Rounds"])
+        await page.get_by_text("More settings").click()
         await page.get_by_label("Name").fill("steered")
         await page.get_by_label("Rounds", exact=True).fill("0")
         await expect(page.locator("#about-rounds")).to_contain_text("greater than or equal to 1")
@@ -203,7 +205,7 @@ async def test_a_users_own_images_are_trained_on_and_never_leave_the_browser(
         await system.start("private", users=2, rounds=2)
         await page.goto(f"{url}/?client=own&threads=1#/train/own?token={await admin(system)}")
         files = [{"name": f"{seed}.png", "mimeType": "image/png", "buffer": a_picture(seed)} for seed in range(3)]
-        await page.locator("#own input[type=file]").set_input_files(files)  # type: ignore[arg-type]
+        await page.get_by_label("Add unsorted images").set_input_files(files)  # type: ignore[arg-type]
         await expect(page.locator("#own small").first).to_contain_text(re.compile(r"\w+ \d+%"))
         predicted = await page.locator("#own select").first.input_value()
         await page.locator("#own select").first.select_option(str((int(predicted) + 1) % 10))
@@ -217,13 +219,26 @@ async def test_a_users_own_images_are_trained_on_and_never_leave_the_browser(
         await page.set_viewport_size({"width": 360, "height": 800})
         rows = await page.locator("#own canvas").evaluate_all("all => all.map(c => c.getBoundingClientRect().top)")
         assert len(set(rows)) == 1, "a phone shows three images in one row"
+        cards = page.get_by_role("list", name="Classes").locator("> li")
+        await expect(cards).to_have_count(10)
+        await expect(cards.first).to_be_in_viewport(ratio=1)
+        await page.get_by_label("Add photos of bag").set_input_files(files[0])  # type: ignore[arg-type]
+        await expect(page.get_by_role("list", name="Your images of bag")).to_contain_text("%")
+        assert await low_controls(page) == []
         await expect(page.locator("#train-own")).to_be_in_viewport(ratio=1)
         await page.locator("#train-own").click()
+        await page.get_by_label("Try a photo").set_input_files(files[1])  # type: ignore[arg-type]
+        await expect(page.locator("#try .guess")).to_have_count(3)
         events = await system.events_until("private", RunFinished)
+        await expect(page.locator("#ended")).to_contain_text("You can still try its last model")
+        await page.get_by_label("Try a photo").set_input_files(files[1:])  # type: ignore[arg-type]
+        await expect(page.locator("#try .guess")).to_have_count(6)
+        await page.get_by_role("link", name="Runs", exact=True).click()
+        await expect(page.locator("tr", has_text="private")).to_contain_text("trouser, pullover, dress and 6 more")
         await page.close()
     updates = [event for event in events if isinstance(event, UpdateSubmitted)]
     own = [update for update in updates if update.metrics.own_examples]
-    assert sorted(update.round for update in own) == [1, 2], "own images are used once in each round"
+    assert sorted(update.round for update in own) == [1, 2], "own images are used once in each round, also after a try"
     assert all(update.metrics.predictions == () for update in own)
     # After one round, the model can have learned the changed label.
     assert min(own, key=lambda update: update.round).metrics.trained_images >= 7

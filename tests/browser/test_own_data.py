@@ -72,6 +72,7 @@ async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) 
         await expect(page.get_by_label("Users", exact=True)).to_have_value("10")
         await page.add_script_tag(path=AXE)
         assert await problems_of(page) == []
+        await page.get_by_text("More settings").click()
         await page.get_by_label("Name", exact=True).fill("patients")
         await page.get_by_role("button", name="Start the run").click()
         await expect(page.locator("h1")).to_have_text("patients")

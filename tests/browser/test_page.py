@@ -280,3 +280,6 @@ async def test_a_tab_reports_its_speed_and_uses_the_fastest_number_of_threads(
         threads = re.search(r"wasm, (\d) thread", client["engine"])
         assert threads is not None
         assert float(dict(measured)[threads[1]]) == pytest.approx(client["speed"], rel=0.06)
+        async with tab(context, url, "", "", token=token) as operator:
+            await expect(operator.locator("#devices li")).to_contain_text(["tab-1"])
+            await expect(operator.get_by_role("button", name="Show a QR code")).to_be_visible()

@@ -26,7 +26,7 @@ from fedbus.bus.schemas.tokens import new_token
 from tests.browser.conftest import WAIT_MS, launched
 from tests.browser.system import DEADLINE_S, TOKEN, System, whole_system
 from tests.browser.tabs import tab
-from tests.browser.test_dashboard import AXE, problems_of
+from tests.browser.test_dashboard import AXE, low_controls, problems_of
 from tests.browser.test_live_page import a_picture
 from tests.builders import config
 from tests.small_data import sources
@@ -106,6 +106,7 @@ async def assert_accessible(page: Page) -> None:
     await page.evaluate(AXE.read_text())
     await page.evaluate("document.querySelectorAll('details').forEach(details => details.open = true)")
     assert await problems_of(page) == []
+    assert await low_controls(page) == []
     assert await page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
@@ -117,6 +118,8 @@ async def test_a_protected_run_without_noise_has_the_models_of_the_plain_run(
         terms, sent = page.locator("#privacy"), record_messages(page)
         await expect(terms).to_contain_text("The operator and the helper north would have to work together")
         await expect(terms).to_contain_text(f"{setup.pin.replace(':', ' ')} The operator names this helper")
+        assert len((await page.locator("main").inner_text()).split()) < 50, "a phone folds the terms away"
+        await expect(page.locator("main button:visible")).to_have_text(["Start training"])
         await assert_accessible(page)
         await page.locator("#start").click()
         masked = await setup.completed("masked")
@@ -170,7 +173,7 @@ async def test_a_page_without_https_refuses_protected_runs(setup: Setup) -> None
 
 async def add_a_corrected_picture(page: Page) -> None:
     file = {"name": "own.png", "mimeType": "image/png", "buffer": a_picture(1)}
-    await page.locator("#own input[type=file]").set_input_files(file)  # type: ignore[arg-type]
+    await page.get_by_label("Add unsorted images").set_input_files(file)  # type: ignore[arg-type]
     await expect(page.locator("#own small")).to_contain_text("%")
     label = page.locator("#own select")
     await label.select_option(str((int(await label.input_value()) + 1) % 10))

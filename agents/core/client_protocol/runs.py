@@ -47,6 +47,8 @@ from fedbus.bus.schemas.values import Ref
 MAX_REJECTIONS = 3
 """Maximum number of published rejections per task, besides the one that abandons the task. This limits the space that
 they take in the stream."""
+LISTED_CLASSES = 4
+"""Number of class names in a line of ``GET /runs``, which pages request every few seconds."""
 RECALLED_EVENTS = (RunStarted, RunFinished, ModelEvaluated)
 """The event types that ``Runs.recall`` needs of a finished run."""
 Ended = TaskKey | tuple[str, int] | tuple[str]
@@ -83,12 +85,17 @@ class RunLine:
     """Only for an open protected run: the statement of each helper, or null until it has joined."""
     artifacts: Ref | None = None
     """Only for an open run: the manifest of its artifacts, which describes the examples that its model takes."""
+    classes: tuple[str, ...] = ()
+    """The first names of the ``class_count`` classes. Every token that lists the run can read them in its manifest."""
+    class_count: int = 0
 
 
 _LINE = TypeAdapter(RunLine)
 
 
-def _listed(name: str, run: RunSummary, started_at: datetime, opened: _OpenRun | None) -> dict[str, Any]:
+def _listed(
+    name: str, run: RunSummary, started_at: datetime, opened: _OpenRun | None, classes: tuple[tuple[str, ...], int]
+) -> dict[str, Any]:
     best: dict[str, Any] = best_json(run.best)
     criterion, score = run.best.criterion if run.best else Criterion(), run.score
     further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None
@@ -109,6 +116,8 @@ def _listed(name: str, run: RunSummary, started_at: datetime, opened: _OpenRun |
         **best,
         helpers=opened.statements if opened else None,
         artifacts=opened.artifacts if opened else None,
+        classes=classes[0],
+        class_count=classes[1],
     )
     return dict(_LINE.dump_python(line, mode="json", exclude_defaults=True))
 
@@ -177,6 +186,8 @@ class Runs:
         self._summaries = defaultdict[str, RunSummary](RunSummary)
         """A run's end may be read before ``recall`` adds its start. Until then, its summary is not listed."""
         self._open: dict[str, _OpenRun] = {}
+        self._classes: dict[str, tuple[tuple[str, ...], int]] = {}
+        """The first class names of each run, and its number of classes."""
         self._secret: set[str] = set()
         """Digests that at least one run keeps from clients. Clients of another run may still need them."""
         self.knows_all = True
@@ -208,6 +219,7 @@ class Runs:
                 data.config, classes, needs_new_clients(data.config), needed, data.artifacts
             )
             self._mark_secret(data, dataset)
+            self._keep_classes(data.run, dataset)
         self._summaries[data.run].fold(stored)
         run = self._open.get(data.run)
         return None if run is None else self._update(run, data)
@@ -217,8 +229,13 @@ class Runs:
         data, summary = stored.event.data, self._summaries[stored.event.data.run]
         if isinstance(data, RunStarted):
             self._mark_secret(data, dataset)
+            self._keep_classes(data.run, dataset)
         if isinstance(data, RunStarted) or 0 < summary.sequence < stored.sequence:
             summary.fold(stored)
+
+    def _keep_classes(self, run: str, dataset: RunDataset | None) -> None:
+        if dataset is not None:
+            self._classes.setdefault(run, (dataset.classes[:LISTED_CLASSES], len(dataset.classes)))
 
     def recalled(self) -> None:
         """Mark all finished runs as read."""
@@ -227,7 +244,7 @@ class Runs:
     def as_json(self, only: str | None = None) -> list[dict[str, Any]]:
         """Return the runs for ``GET /runs``, oldest first: all, or ``only`` the one with this name."""
         return [
-            _listed(name, run, run.started_at, self._open.get(name))
+            _listed(name, run, run.started_at, self._open.get(name), self._classes.get(name, ((), 0)))
             for name, run in sorted(self._summaries.items(), key=lambda item: item[1].sequence)
             if run.started_at is not None and only in (None, name)
         ]

@@ -47,7 +47,7 @@ class Declaration:
         old_option: an earlier name of the option, which still works.
         metavar: the form of the option's value in the help.
         label: the label in the form. Default: the name with spaces.
-        first_screen: position among the fields that the form always shows, from 1. Others are folded away.
+        first_screen: position among the main fields of the form, from 1. Others are advanced settings.
         spellings: values as users write them, and the value that the field has for each.
         labellers: the only sources of labels with which the setting has an effect.
         why_no_option: the reason why only run files and Python have the setting.

@@ -60,7 +60,7 @@ class Field:
         name: the path of the setting, such as ``quorum.fraction``.
         option: the equivalent option of ``fedbus run start``.
         value: the default. An empty value leaves the setting out.
-        more: whether the form folds this field away, under the heading ``group``.
+        more: whether the form has this field among its advanced settings, under the heading ``group``.
     """
 
     name: str

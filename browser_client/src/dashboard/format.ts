@@ -37,8 +37,8 @@ export const capital = (name: string): string => name.charAt(0).toUpperCase() + 
 export const asSentence = (message: string): string => `${capital(message)}${/[.!?]$/.test(message) ? '' : '.'}`;
 
 /** List the first `most` names and the number of omitted ones: "a, b and 3 more". */
-export const shortList = (names: readonly string[], most = 12): string =>
-  names.slice(0, most).join(', ') + (names.length > most ? ` and ${counted(names.length - most)} more` : '');
+export const shortList = (names: readonly string[], most = 12, count = names.length): string =>
+  names.slice(0, most).join(', ') + (count > most ? ` and ${counted(count - most)} more` : '');
 
 /** Shared, because creating a DateTimeFormat takes longer than using it. */
 const TIME_OF_DAY = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });

@@ -246,7 +246,8 @@ export class Model {
         this.runList = await api.runs();
         this.#isListOld = false;
       }
-      if (view === 'run') this.clients = this.hasRole('admin') ? await api.clients() : null;
+      const showsClients = view === 'run' || (view === 'runs' && this.runList?.length === 0);
+      if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
       const refused = REFUSED.includes(error.code);

@@ -53,7 +53,9 @@ function plainRun(own: string | null): Wording {
   return {
     ...NOTHING,
     summary: [
-      own === null ? 'The tab trains on examples from the server. It reads no files on this device.' : ownExamples(own),
+      own === null
+        ? 'The tab trains on examples from the server, and uses none of your files for that.'
+        : ownExamples(own),
       `Updates are not masked: ${PLAIN}.`,
     ],
     sent: [
@@ -104,6 +106,12 @@ function protectedRun(terms: Terms, { pins }: Policy, own: string | null): Wordi
 const ownExamples = (own: string): string =>
   `Your ${own} and their labels stay in this browser. At most once per round, the tab trains on them in place of one ` +
   "simulated user's examples, and sends the update.";
+
+/** Return the least that a person must know before the tab trains on their examples. `explain` has the rest. */
+export const ownRisk = (terms: Terms | null, own: string): string =>
+  terms === null
+    ? `Your ${own} stay here. The server gets an update, which can reveal them.`
+    : `Your ${own} stay here. The server gets a masked update. Read below who can unmask it.`;
 
 /** Return what holds if at least one outside helper is honest. */
 function promises(terms: Terms, own: string | null): readonly string[] {

@@ -27,6 +27,7 @@ describe('training on own examples', () => {
     ['labelled', () => own.texts.label(0, 'spam')],
   ])('ends when an example is %s', async (_, edit) => {
     await edit();
+    expect(own.wasEndedByEdit).toBe(true);
     expect(endTraining).toHaveBeenCalledOnce();
     expect(own.isTraining('shop', own.texts)).toBe(false);
   });
@@ -37,6 +38,14 @@ describe('training on own examples', () => {
     expect(own.texts.problem).toContain('a.txt');
     expect(endTraining).not.toHaveBeenCalled();
     expect(own.isTraining('shop', own.texts)).toBe(true);
+  });
+
+  test('goes on when photos are tried, each in place of the one before', async () => {
+    await own.images.add([{ item: new File([], 'a.png'), label: 'cup' }]);
+    own.train('shop', own.images);
+    for (const name of ['b.png', 'c.png']) await own.tried.replace([{ item: new File([], name), label: null }]);
+    expect(own.tried.chosen.map(({ item }) => item.name)).toEqual(['c.png']);
+    expect(own.isTraining('shop', own.images)).toBe(true);
   });
 
   test('keeps the accepted labels when the next model predicts others', () => {

@@ -16,8 +16,8 @@ const FORBIDDEN = /anonym|end-to-end|zero-knowledge|nobody can see|cannot be reb
 const CASES: readonly [string, Offer, string | null, string[], string[]][] = [
   ['no run', { state: 'no run' }, null, ['no active run', SEES], []],
   ['no run for own examples', { state: 'no run' }, 'images', ['only after you have seen its terms'], []],
-  ['a plain run', PLAIN, null, [SEES, 'examples from the server'], ['noise']],
-  ['a plain run with own examples', PLAIN, 'rows', [SEES, 'Your rows and their labels stay'], ['reads no files']],
+  ['a plain run', PLAIN, null, [SEES, 'examples from the server'], ['noise', 'reads no files']],
+  ['a plain run with own examples', PLAIN, 'rows', [SEES, 'Your rows and their labels stay'], ['none of your files']],
   ['missing helpers', { state: 'awaiting', helpers: ['a', 'b'] }, null, ['waits for the helpers a and b'], ['masked']],
   ['a forged statement', { state: 'invalid', reason: 'it is forged' }, null, ['because it is forged'], ['masked']],
   [

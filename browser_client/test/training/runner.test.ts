@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { MemoryResults } from '../../src/objects/results';
 import { ObjectStore } from '../../src/objects/store';
 import { NO_DEMANDS } from '../../src/privacy/policy';
@@ -395,6 +395,18 @@ describe('the task runner', () => {
     expect(await train('f')).toBe('refused');
     await setup.runner.guess({ type: 'guess', id: 2, spec: spec('f'), shard });
     expect(computed().slice(1)).toEqual(['features of 2', 'features of 2']);
+  });
+
+  test('predicts with the last model of a run, and trains nothing for that', async () => {
+    const setup = new Setup();
+    const begin = vi.spyOn(CountingEngine.prototype, 'begin');
+    const shard = shardOf({ count: 1, height: 1, width: 1, channels: 1, data: Uint8Array.of(9) });
+    const model = setup.put(new Uint8Array(Float32Array.of(7).buffer));
+    await setup.runner.guess({ type: 'guess', id: 1, spec: setup.spec(), model, shard });
+    expect(begin.mock.calls.map(([weights]) => [...weights])).toEqual([[7]]);
+    begin.mockRestore();
+    expect(setup.kinds().at(-1)).toBe('guessed');
+    expect(setup.calls).not.toContain('step');
   });
 
   test('downloads the data of the next task in advance', async () => {

@@ -4,6 +4,8 @@ export interface OwnExample<Item> {
   readonly item: Item;
   /** The name of the class that the person chose. If null, the model's most likely class is used. */
   readonly label: string | null;
+  /** True if the person has added the example to the card of its class. */
+  readonly isInCard?: boolean;
 }
 
 /** Convert examples into a shard, which the run's model takes. */
@@ -44,6 +46,12 @@ export class OwnList<Item> {
     if (kept.length === this.chosen.length) return this.onChange();
     this.#edit(kept);
     await this.#convert();
+  }
+
+  /** Add examples in place of all earlier ones. */
+  replace(added: readonly OwnExample<Item>[], problem = ''): Promise<void> {
+    this.#edit([]);
+    return this.add(added, problem);
   }
 
   async remove(index: number): Promise<void> {
@@ -90,8 +98,12 @@ export class OwnList<Item> {
 /** All examples that the person has added, by their type. */
 export class OwnData {
   readonly images: OwnList<File>;
+  /** Images for which the person only wants to see the predictions. The tab never trains on them. */
+  readonly tried: OwnList<File>;
   readonly texts: OwnList<string>;
   readonly #rows = new Map<string, OwnList<Row>>();
+  /** True if the training has ended because the person changed the examples. */
+  wasEndedByEdit = false;
   #invertLight = true;
   /** The examples that the tab trains on, and the run that it trains them for. */
   #training: { readonly run: string; readonly chosen: readonly OwnExample<unknown>[] } | null = null;
@@ -102,6 +114,7 @@ export class OwnData {
     private readonly endTraining: () => void,
   ) {
     this.images = new OwnList(MAX_IMAGES, onChange, this.#onEdit);
+    this.tried = new OwnList(MAX_IMAGES, onChange, () => undefined);
     this.texts = new OwnList(MAX_ROWS, onChange, this.#onEdit);
   }
 
@@ -118,6 +131,7 @@ export class OwnData {
   /** Record that the tab trains on these examples for a run. It trains on one list at a time. */
   train(run: string, { chosen }: Pick<OwnList<unknown>, 'chosen'>): void {
     this.#training = { run, chosen };
+    this.wasEndedByEdit = false;
   }
 
   /** Return whether the tab trains on these examples for the run. */
@@ -137,7 +151,9 @@ export class OwnData {
 
   /** Do not train on examples any longer that the person has removed or labelled differently. */
   readonly #onEdit = (before: readonly OwnExample<unknown>[]): void => {
-    if (this.#training?.chosen === before) this.stopTraining();
+    if (this.#training?.chosen !== before) return;
+    this.wasEndedByEdit = true;
+    this.stopTraining();
   };
 
   /** Return the rows of tables with these columns. Runs on other tables have other rows. */

@@ -1,94 +1,19 @@
-/**
- * The controls with which a person adds own examples for a run's model: images, rows of a table, or texts to classify.
- */
+/** The controls with which a person adds own rows of a table, or texts to classify, for a run's model. */
 import type { JSX } from 'preact';
-import { useEffect, useMemo, useRef } from 'preact/hooks';
+import { useEffect, useRef } from 'preact/hooks';
 import { BYTES, TOKENIZER } from '../../schemas/generated/constants';
-import type { ImageSpec, Manifest, TextClassifierSpec } from '../../schemas/generated/manifest';
+import type { Manifest, TextClassifierSpec } from '../../schemas/generated/manifest';
 import type { Scaling, TableSchema } from '../../schemas/generated/tables';
 import { type Column, encodeRows, isRequired } from '../../tables/encode';
 import { decodeFile, encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
-import { targetOf, toImages } from '../../training/image_files';
-import { readImages, writeImages, writeTokens, writeVectors } from '../../training/safetensors';
+import { writeTokens, writeVectors } from '../../training/safetensors';
 import { nearest } from '../../training/selection';
 import { useLoaded, useModel } from '../context';
 import { shortList } from '../format';
 import type { OpenRun } from '../model';
 import { ExternalText, FileButton, Problem } from '../parts/elements';
-import { ImageCanvas } from '../parts/gallery';
 import type { OwnList, Row } from './examples';
 import { OwnTraining } from './training';
-
-/** Add image files. */
-export function OwnImages({
-  run,
-  manifest,
-  images,
-}: {
-  run: OpenRun;
-  manifest: Manifest;
-  images: ImageSpec;
-}): JSX.Element {
-  const model = useModel();
-  const { own } = model;
-  const target = targetOf(manifest, images);
-  const isGrey = target.channels === 1;
-  const invertLight = isGrey && own.invertLight;
-  const format = JSON.stringify({ ...target, invertLight });
-  useEffect(() => {
-    void own.images.convertTo(format, async (files) => writeImages(await toImages(files, target, invertLight)));
-  }, [format]);
-  const add = (files: readonly File[]): void => void addImages(own.images, files);
-  const converted = useMemo(() => own.images.shard && readImages(own.images.shard), [own.images.shard]);
-  return (
-    <OwnTraining
-      run={run}
-      noun="images"
-      own={own.images}
-      classes={images.classes}
-      onFiles={add}
-      titleOf={(file) => file.name}
-      renderItem={(file, index) => <ImageCanvas images={converted!} index={index} label={file.name} />}
-    >
-      <p class="lead">
-        Add images here, or drop them anywhere on the dashboard. The model knows these classes:{' '}
-        {shortList(images.classes, 40)}.
-      </p>
-      <div class="tools">
-        <FileButton label="Add images" accept="image/*" onChoose={add} />
-        {isGrey && (
-          <label>
-            <input
-              type="checkbox"
-              checked={own.invertLight}
-              onChange={(event) => {
-                own.invertLight = event.currentTarget.checked;
-                model.drawNow();
-              }}
-            />{' '}
-            Invert images with a light background (for models trained on light objects on black)
-          </label>
-        )}
-      </div>
-    </OwnTraining>
-  );
-}
-
-/** Add files, and name those that the browser cannot read as images. */
-async function addImages(own: OwnList<File>, files: readonly File[]): Promise<void> {
-  const unreadable: string[] = [];
-  const added: { readonly item: File; readonly label: null }[] = [];
-  for (const file of files) {
-    const bitmap = await createImageBitmap(file).catch(() => null);
-    if (bitmap === null) unreadable.push(file.name);
-    else added.push({ item: file, label: null });
-    bitmap?.close();
-  }
-  await own.add(
-    added,
-    unreadable.length > 0 ? `This browser cannot read these files as images: ${unreadable.join(', ')}.` : '',
-  );
-}
 
 interface RowsProps {
   readonly run: OpenRun;

@@ -1,15 +1,17 @@
 /** Lets a person check the model's predictions for own images, rows or texts, correct them, and train on the result. */
 import type { ComponentChildren, JSX } from 'preact';
-import { useContext, useEffect } from 'preact/hooks';
+import { useContext } from 'preact/hooks';
+import { ownRisk } from '../../privacy/wording';
+import { displayName } from '../../runs/details';
 import { trainsOnAll } from '../../runs/settings_table';
-import type { Guess } from '../../training/own_examples';
 import { nearest } from '../../training/selection';
 import { runStartOf, useDroppedFiles, useModel } from '../context';
-import { percent, quantity } from '../format';
+import { quantity } from '../format';
 import type { OpenRun } from '../model';
 import { obstacleOf, RunOffer } from '../parts/consent';
-import { Card, Problem } from '../parts/elements';
+import { Card, ExternalText, FileButton, Problem } from '../parts/elements';
 import type { OwnList } from './examples';
+import { guessText, useGuesses } from './guesses';
 
 /** The types of examples that a person can add, in the words of the page. */
 export type Noun = 'images' | 'rows' | 'texts';
@@ -23,6 +25,8 @@ interface Props<Item> {
   readonly levels?: readonly number[] | undefined;
   /** Add dropped files. */
   readonly onFiles: (files: readonly File[]) => void;
+  /** Add files to a class. With this, each class has a card. */
+  readonly onCardFiles?: ((files: readonly File[], label: string) => void) | undefined;
   /** Return the name of an example for screen readers. */
   readonly titleOf: (item: Item, index: number) => string;
   readonly renderItem: (item: Item, index: number) => JSX.Element;
@@ -31,28 +35,23 @@ interface Props<Item> {
 }
 
 export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
-  const { run, noun, own, classes, levels, onFiles, titleOf, renderItem, children } = props;
+  const { run, noun, own, classes, levels, onFiles, onCardFiles, titleOf, renderItem, children } = props;
   const model = useModel();
   const name = run.playback.run;
   const participation = model.tab?.participation ?? null;
-  const guesses = participation?.guessesFor(name, own.shard) ?? null;
-  const isTraining = model.own.isTraining(name, own);
+  const { guesses, status } = useGuesses(run, own.shard);
+  const hasEnded = run.playback.view.finished_at !== null;
+  const isTraining = !hasEnded && model.own.isTraining(name, own);
   // The person agrees to the terms that the page shows at the moment of the click.
   const offer = useContext(RunOffer);
   const agreed = offer?.state === 'open' && !obstacleOf(offer.terms, model.tab!.demands.policy, true) ? offer : null;
   const unused = isTraining ? (participation?.view.ownProblem ?? '') : '';
-  const planned = run.playback.latestData('fedbus.round.planned') ?? null;
 
   useDroppedFiles(onFiles, own);
-  useEffect(() => {
-    const { shard } = own;
-    if (shard === null || planned === null) return;
-    void model.tab!.load().then((loaded) => loaded.guess(name, planned.spec, shard));
-  }, [own.shard, planned]);
 
   const predictions = own.chosen.map((_, at) => guesses?.[at]?.[0]?.index ?? null);
   const labels = own.labels(classes, predictions);
-  const corrected = labels.filter((label, at) => label !== predictions[at]).length;
+  const wrong = labels.filter((label, at) => label !== predictions[at]).length;
   const all = trainsOnAll(runStartOf(run));
   const train = async (): Promise<void> => {
     const loaded = await model.tab!.load();
@@ -67,88 +66,111 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
     model.own.stopTraining();
     model.drawNow();
   };
+  const cards = onCardFiles === undefined ? [] : classes;
+  // An example stays where the person has added it, so that choosing a class does not move it away.
+  const places = own.chosen.map(({ label, isInCard }) => (isInCard && cards.includes(label!) ? label : null));
+  /** Show the examples in the card of a class, or with null those in no card. */
+  const gallery = (card: string | null): JSX.Element | false =>
+    own.shard !== null &&
+    places.includes(card) && (
+      <ol class="gallery own" data-type={noun} aria-label={card === null ? `Your ${noun}` : `Your ${noun} of ${card}`}>
+        {own.chosen.map(({ item, label }, index) => {
+          if (places[index] !== card) return null;
+          const title = titleOf(item, index);
+          // An estimated quantity is neither right nor wrong.
+          const isComparable = label !== null && guesses !== null && levels === undefined;
+          const shown = guesses?.[index]?.slice(0, card === null ? undefined : 1) ?? null;
+          return (
+            <li
+              key={index}
+              class="example"
+              data-match={isComparable && labels[index] !== predictions[index] ? 'no' : 'unknown'}
+            >
+              {renderItem(item, index)}
+              {card === null && (
+                <LabelInput
+                  title={title}
+                  classes={classes}
+                  levels={levels}
+                  chosen={labels[index]!}
+                  onChoose={(chosen) => own.label(index, chosen)}
+                />
+              )}
+              <small>{guessText(shown, classes, levels !== undefined)}</small>
+              <button type="button" class="mini" aria-label={`Remove ${title}`} onClick={() => void own.remove(index)}>
+                Remove
+              </button>
+            </li>
+          );
+        })}
+      </ol>
+    );
+  const isUsed = isTraining && !unused;
+  const hint = (): string => {
+    if (status !== '') return status;
+    if (agreed === null) return `The tab cannot use your ${noun} for this run. The reason is below.`;
+    if (wrong === 0 && !all && !isUsed)
+      return `This run trains only on ${noun} that the model gets wrong. Add or correct one.`;
+    const risk = ownRisk(agreed.terms, noun);
+    if (isUsed) return `The tab trains on them once per round. ${risk}`;
+    return model.own.wasEndedByEdit
+      ? `After your change, the tab does not use them until you press the button. ${risk}`
+      : risk;
+  };
   return (
-    <Card title={own.chosen.length === 0 ? `Add ${noun}` : 'Check the labels'} id="own">
-      {children}
+    <Card
+      title={hasEnded ? 'Try the model' : `Add ${noun}`}
+      id="own"
+      aside={wrong > 0 && guesses !== null && <span class="soft">{quantity(wrong, noun)} with another prediction</span>}
+    >
       <Problem>{own.problem}</Problem>
+      {cards.length > 0 && (
+        <ul class="class-cards plain" aria-label="Classes">
+          {cards.map((card) => (
+            <li key={card}>
+              <h3>
+                <ExternalText>{displayName(card)}</ExternalText>
+              </h3>
+              <FileButton
+                label={
+                  <>
+                    Add photos<span class="unseen"> of {card}</span>
+                  </>
+                }
+                accept="image/*"
+                onChoose={(files) => onCardFiles!(files, card)}
+              />
+              {gallery(card)}
+            </li>
+          ))}
+        </ul>
+      )}
+      {children}
       <Problem>{guesses === null ? (participation?.view.problem ?? '') : ''}</Problem>
       <Problem>{unused && `The tab does not use your ${noun} any more, because ${unused}.`}</Problem>
-      {own.shard !== null && (
-        <>
-          <ol class="gallery own" data-type={noun} aria-label={`Your ${noun}`}>
-            {own.chosen.map(({ item, label }, index) => {
-              const title = titleOf(item, index);
-              // An estimated quantity is neither right nor wrong.
-              const isComparable = label !== null && guesses !== null && levels === undefined;
-              return (
-                <li
-                  key={index}
-                  class="example"
-                  data-match={isComparable && labels[index] !== predictions[index] ? 'no' : 'unknown'}
-                >
-                  {renderItem(item, index)}
-                  <LabelInput
-                    title={title}
-                    classes={classes}
-                    levels={levels}
-                    chosen={labels[index]!}
-                    onChoose={(chosen) => own.label(index, chosen)}
-                  />
-                  <small>{guessText(guesses?.[index] ?? null, classes, levels !== undefined)}</small>
-                  <button
-                    type="button"
-                    class="mini"
-                    aria-label={`Remove ${title}`}
-                    onClick={() => void own.remove(index)}
-                  >
-                    Remove
-                  </button>
-                </li>
-              );
-            })}
-          </ol>
-          <div class="tools reach">
-            <p class="lead">
-              {planned === null
-                ? 'The model makes its predictions as soon as the first round starts.'
-                : guesses === null
-                  ? 'The model is making its predictions.'
-                  : agreed === null
-                    ? `The tab cannot use your ${noun} for this run. The reason is at the top of the page.`
-                    : trainingHint(noun, corrected, all)}
-            </p>
+      {gallery(null)}
+      {own.shard !== null && !hasEnded && (
+        <div class="tools reach">
+          <p class="lead">{hint()}</p>
+          {!isUsed && (
             <button
               type="button"
               id="train-own"
-              disabled={agreed === null || guesses === null || (corrected === 0 && !all) || (isTraining && !unused)}
+              disabled={agreed === null || guesses === null || (wrong === 0 && !all)}
               onClick={() => void train()}
             >
-              {isTraining && !unused ? 'Training on them once per round' : `Train on these ${noun}`}
+              Train on these {noun}
             </button>
-            {isTraining && (
-              <button type="button" class="quiet" onClick={stop}>
-                Stop using them
-              </button>
-            )}
-          </div>
-        </>
+          )}
+          {isTraining && (
+            <button type="button" class="quiet" onClick={stop}>
+              Stop using them
+            </button>
+          )}
+        </div>
       )}
     </Card>
   );
-}
-
-function trainingHint(noun: Noun, corrected: number, trainsOnAll: boolean): string {
-  if (corrected > 0) return `You have corrected the label of ${quantity(corrected, noun)}.`;
-  if (trainsOnAll)
-    return `Correct the labels that are wrong. The tab trains on all ${noun} with the labels shown here.`;
-  return `If a prediction is wrong, choose the correct class. Then the tab can train on the ${noun.replace(/s$/, '')}.`;
-}
-
-function guessText(guesses: readonly Guess[] | null, classes: readonly string[], isQuantity: boolean): string {
-  if (guesses === null) return 'predicting …';
-  // The levels of a quantity have no probabilities.
-  if (isQuantity) return `estimate: ${classes[guesses[0]!.index]}`;
-  return guesses.map(({ index, share }) => `${classes[index]} ${percent(share)}`).join(', ');
 }
 
 /** Choose the true class of an example, or enter its true quantity. */

@@ -1,5 +1,5 @@
 /** The form for a new run. It checks settings while they are typed, and shows the equivalent command and file. */
-import type { JSX } from 'preact';
+import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
 import { GatewayError } from '../../gateway/api';
 import { type Checked, flag, list, named, parseJson, record, text } from '../../schemas/checks';
@@ -8,6 +8,7 @@ import { startLoading, useModel } from '../context';
 import { ChooseData } from '../data/choose_data';
 import { UploadedData, usePreparedData } from '../data/preparation';
 import { Banner, Card, Heading, Problem } from '../parts/elements';
+import { FoldingCard } from '../parts/folding_card';
 
 const form = record({ fields: list(FormField) });
 const notice = record({ text: text(), is_warning: flag });
@@ -21,6 +22,18 @@ type Values = Readonly<Record<string, string>>;
 
 /** Fields that are emptied when another one changes: each strategy has its own settings. */
 const RESETS: Readonly<Record<string, Values>> = { strategy: { strategy_settings: '' } };
+
+/** The fields that the form asks for. All others are folded away. */
+const ASKED = ['begins_with', 'rounds'];
+
+const NAME_FIELD = {
+  name: 'name',
+  label: 'Name',
+  help: 'Letters, digits, - and _. If empty, the name is made from the current time.',
+  kind: 'text',
+  value: '',
+  choices: [],
+} as const;
 
 /** Milliseconds without typing after which the gateway checks the settings. */
 const CHECK_AFTER_MS = 250;
@@ -98,7 +111,6 @@ function Form(props: {
   const [result, setResult] = useState<CheckResult | null>(null);
   const [problem, setProblem] = useState('');
   const [busy, setBusy] = useState(false);
-  const [isUnfolded, setUnfolded] = useState(false);
   const body = { name, like, data, settings: knownSettings(fields, values) };
   const bodyText = JSON.stringify(body);
   // A layout effect runs before the next event, so a reload right after typing loses nothing.
@@ -154,45 +166,16 @@ function Form(props: {
       onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
     />
   );
-  const folded = fields.filter(({ more }) => more);
+  const main = fields.filter(({ name, more }) => !more && !ASKED.includes(name));
+  const advanced = fields.filter(({ more }) => more);
+  const hasProblem = (setting: FormField): boolean => problemOf(setting) !== '';
   const names = ['name', ...fields.map((setting) => setting.name)];
   const otherProblems = Object.entries(problems).filter(([name]) => !names.includes(name));
   return (
     <form class="columns wide-first" id="new-run" onSubmit={(event) => void start(event)}>
       <div>
-        <Card title="Settings">
-          <div class="fields">
-            <Field
-              setting={{
-                name: 'name',
-                label: 'Name',
-                help: 'Letters, digits, - and _. If empty, the name is made from the current time.',
-                kind: 'text',
-                value: '',
-                choices: [],
-              }}
-              value={name}
-              problem={problems.name ?? ''}
-              onChange={setName}
-            />
-            {fields.filter(({ more }) => !more).map(row)}
-          </div>
-          <details
-            open={isUnfolded || folded.some((setting) => problemOf(setting) !== '')}
-            onToggle={(event) => setUnfolded(event.currentTarget.open)}
-          >
-            <summary>Advanced settings</summary>
-            {[...new Set(folded.map(({ group }) => group))].map((group) => (
-              <fieldset class="field-group" key={group}>
-                <legend>{group}</legend>
-                <div class="fields">{folded.filter((setting) => setting.group === group).map(row)}</div>
-              </fieldset>
-            ))}
-          </details>
-        </Card>
-      </div>
-      <div>
-        <Card title="Start">
+        <Card title="Duration">
+          <div class="fields">{fields.filter(({ name }) => ASKED.includes(name)).map(row)}</div>
           {[...otherProblems.map(([, text]) => text), problem].map((text) => (
             <Problem key={text}>{text}</Problem>
           ))}
@@ -214,9 +197,25 @@ function Form(props: {
               ? 'The run labels the examples first. Then round 1 starts.'
               : 'The run can start as soon as there is a model.'}
           </p>
+          <Fold title="More settings" hasProblem={problems.name !== undefined || main.some(hasProblem)}>
+            <div class="fields">
+              <Field setting={NAME_FIELD} value={name} problem={problems.name ?? ''} onChange={setName} />
+              {main.map(row)}
+            </div>
+          </Fold>
+          <Fold title="Advanced settings" hasProblem={advanced.some(hasProblem)}>
+            {[...new Set(advanced.map(({ group }) => group))].map((group) => (
+              <fieldset class="field-group" key={group}>
+                <legend>{group}</legend>
+                <div class="fields">{advanced.filter((setting) => setting.group === group).map(row)}</div>
+              </fieldset>
+            ))}
+          </Fold>
         </Card>
+      </div>
+      <div>
         {result !== null && Object.keys(problems).length === 0 && (
-          <Card title="Equivalent terminal command">
+          <FoldingCard title="Equivalent terminal command" id="terminal">
             <pre tabIndex={0} id="command">
               {result.command}
             </pre>
@@ -226,10 +225,21 @@ function Form(props: {
                 {result.toml}
               </pre>
             </details>
-          </Card>
+          </FoldingCard>
         )}
       </div>
     </form>
+  );
+}
+
+/** Fields that are folded away. A problem unfolds them, and they stay open while the person corrects it. */
+function Fold(props: { title: string; hasProblem: boolean; children: ComponentChildren }): JSX.Element {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <details open={isOpen || props.hasProblem} onToggle={(event) => setOpen(event.currentTarget.open)}>
+      <summary>{props.title}</summary>
+      {props.children}
+    </details>
   );
 }
 

@@ -1,53 +1,72 @@
-/** Train on examples from this device. The model makes its predictions, and the person at the device corrects them. */
-import type { ComponentChildren, JSX } from 'preact';
+/** Try a run's model on examples from this device, and train on such examples while the run is active. */
+import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { openRuns } from '../../gateway/api';
 import { useManifest, useModel, useTableOrigin } from '../context';
 import type { OpenRun } from '../model';
-import { OwnImages, OwnRows, OwnTexts } from '../own/sources';
+import { OwnImages } from '../own/images';
+import { OwnRows, OwnTexts } from '../own/sources';
 import type { Noun } from '../own/training';
 import { OwnConsent, RunOffer, useOffer } from '../parts/consent';
 import { Heading, Link } from '../parts/elements';
 
+/** Number of ended runs whose models the page offers, the latest ones. */
+const MAX_ENDED = 20;
+
 export function OwnPage(): JSX.Element {
   const model = useModel();
   const open = openRuns(model.runList ?? []);
+  const ended = (model.runList ?? []).map(({ run }) => run).filter((run) => !open.includes(run));
   const [chosen, setChosen] = useState('');
-  const name = open.includes(chosen) ? chosen : (open.at(-1) ?? '');
-  // Stay with this run when another one starts. Otherwise a half-filled form would be lost.
-  useEffect(() => {
-    if (name !== '') setChosen(name);
-  }, [name]);
-  const runChoice = open.length > 1 && (
-    <label>
-      Run{' '}
-      <select value={name} onChange={(event) => setChosen(event.currentTarget.value)}>
-        {open.map((run) => (
-          <option key={run}>{run}</option>
-        ))}
-      </select>
-    </label>
-  );
+  const training = open.find((run) => run === model.own.run);
+  const name = chosen || (training ?? open.at(-1) ?? ended.at(-1) ?? '');
+  // Stay with this run when it ends or another one starts. Otherwise a half-filled form would be lost.
+  useEffect(() => setChosen(name), [name]);
+  const offered = [...new Set([...ended.slice(-MAX_ENDED), ...open, name])].reverse();
+  const next = open.at(-1);
   return (
     <>
-      <Heading title="Your own examples" />
+      <Heading title="Your own examples">
+        {offered.length > 1 && (
+          <label class="actions">
+            Run
+            <select value={name} onChange={(event) => setChosen(event.currentTarget.value)}>
+              {offered.map((run) => (
+                <option key={run} value={run}>
+                  {open.includes(run) ? run : `${run} (ended)`}
+                </option>
+              ))}
+            </select>
+          </label>
+        )}
+      </Heading>
+      {ended.includes(name) && (
+        <p class="lead" id="ended">
+          Run {name} has ended. You can still try its last model.{' '}
+          {next === undefined ? (
+            !model.own.isEmpty && 'The tab keeps your examples for the next run until you close it.'
+          ) : (
+            <button type="button" class="quiet" onClick={() => setChosen(next)}>
+              Go to run {next}
+            </button>
+          )}
+        </p>
+      )}
       {name === '' ? (
         <>
-          <OwnConsent runs={[]} offer={{ state: 'no run' }} own="examples" />
           <p class="lead">
-            There is no active run to train for. The tab keeps your examples for the next run until you close it.{' '}
-            <Link to={{ view: 'runs' }}>All runs</Link>
+            There is no run yet. <Link to={{ view: 'runs' }}>All runs</Link>
           </p>
+          <OwnConsent runs={[]} offer={{ state: 'no run' }} own="examples" />
         </>
       ) : (
-        <OwnExamples key={name} name={name} run={model.run(name)} runChoice={runChoice} />
+        <OwnExamples key={name} name={name} run={model.run(name)} isOpen={open.includes(name)} />
       )}
     </>
   );
 }
 
-function OwnExamples(props: { name: string; run: OpenRun; runChoice: ComponentChildren }): JSX.Element {
-  const { name, run, runChoice } = props;
+function OwnExamples({ name, run, isOpen }: { name: string; run: OpenRun; isOpen: boolean }): JSX.Element {
   const { value: manifest, problem } = useManifest(run);
   const model = manifest?.model;
   const origin = useTableOrigin(model !== undefined && 'values' in model ? name : null);
@@ -57,11 +76,10 @@ function OwnExamples(props: { name: string; run: OpenRun; runChoice: ComponentCh
     return <p class="lead">{problem === '' ? 'Loading the run …' : `The run failed to load: ${problem}`}</p>;
   }
   const withPrivacy = (noun: Noun | 'examples', content: JSX.Element): JSX.Element => (
-    <RunOffer.Provider value={offer}>
-      <OwnConsent runs={[name]} offer={offer} own={noun}>
-        {runChoice}
-      </OwnConsent>
+    // The list has no terms of an ended run, which must not pass for a plain one.
+    <RunOffer.Provider value={isOpen ? offer : null}>
       {content}
+      {isOpen && <OwnConsent runs={[name]} offer={offer} own={noun} />}
     </RunOffer.Provider>
   );
   if ('image_size' in model) return withPrivacy('images', <OwnImages run={run} manifest={manifest} images={model} />);

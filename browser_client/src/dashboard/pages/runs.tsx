@@ -1,20 +1,25 @@
 /** The runs that the gateway lists, newest first, and the recordings that the person opens from files. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import type { ClientLine } from '../../gateway/api';
+import { displayName } from '../../runs/details';
 import { duration } from '../../runs/durations';
+import { REGRESSION } from '../../schemas/generated/constants';
 import type { RunLine } from '../../schemas/generated/gateway';
-import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { DEFAULT_CRITERION, NEXT_TOKEN } from '../../schemas/generated/results';
 import { useModel } from '../context';
-import { capital, counted, quantity, roundName } from '../format';
+import { capital, counted, quantity, roundName, shortList } from '../format';
 import { metricBy, metricOf, sharedName } from '../metric';
 import { isMissing } from '../model';
 import { Bar, Card, Chip, ExternalText, FileButton, Heading, Link } from '../parts/elements';
 import { MaskedChip } from '../parts/privacy';
 import { Table, useFirstRows } from '../parts/tables';
 import { MAX_RUNS } from './compare';
+import { Invitation } from './train';
 
 /** Number of runs to show at first, the latest ones. */
 const MAX_RUNS_LISTED = 500;
+const MAX_DEVICES_LISTED = 8;
 
 /** Return the heading of a column that narrow screens leave out. */
 const wide = (text: string | null) => ({ text, class: 'wide' });
@@ -62,7 +67,12 @@ export function RunsPage(): JSX.Element {
           {more}
         </section>
       )}
-      {model.runList?.length === 0 && <NoRuns />}
+      {model.runList?.length === 0 && (
+        <div class="columns">
+          <NoRuns />
+          {model.clients !== null && <Devices clients={model.clients} />}
+        </div>
+      )}
       {model.runList === null && model.link.state === 'connecting' && <p class="lead">Loading the runs …</p>}
       {files.length > 0 && (
         <Card title="Opened recordings">
@@ -100,16 +110,21 @@ function Line(props: {
   return (
     <tr>
       <td class="wide">
-        <input
-          type="checkbox"
-          aria-label={`Compare ${run}`}
-          checked={chosen}
-          disabled={full && !chosen}
-          onChange={onToggle}
-        />
+        <label>
+          <input
+            type="checkbox"
+            aria-label={`Compare ${run}`}
+            checked={chosen}
+            disabled={full && !chosen}
+            onChange={onToggle}
+          />
+        </label>
       </td>
       <th scope="row">
         <Link to={{ view: 'run', run }}>{run}</Link> {line.is_protected && <MaskedChip />}
+        <small class="subject">
+          <ExternalText>{subjectOf(line)}</ExternalText>
+        </small>
       </th>
       <td>
         <Chip kind={status}>{status}</Chip>
@@ -144,6 +159,14 @@ function Line(props: {
   );
 }
 
+/** Say what the model of a run predicts. The text is empty if the gateway has not listed the classes. */
+export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' | 'classes' | 'class_count'>): string {
+  // The classes of these task types are levels and tokens, which say nothing about the data.
+  if (kind === REGRESSION) return 'estimates a quantity';
+  if (kind === NEXT_TOKEN) return 'continues texts';
+  return shortList(classes.map(displayName), classes.length, class_count);
+}
+
 function NewRunButton(): JSX.Element | null {
   if (!useModel().hasRole('admin')) return null;
   return (
@@ -167,6 +190,33 @@ function NoRuns(): JSX.Element {
       <p class="lead">
         In a terminal: <code>fedbus run start --start-round</code>
       </p>
+    </Card>
+  );
+}
+
+/** The devices that wait for the first run, and the invitation for more. Only administrators get their list. */
+function Devices({ clients }: { clients: readonly ClientLine[] }): JSX.Element {
+  const [shown, more] = useFirstRows(clients, MAX_DEVICES_LISTED, 'devices');
+  return (
+    <Card title="Devices" id="devices" aside={<span class="soft">{counted(clients.length)} connected</span>}>
+      {clients.length === 0 && (
+        <p>
+          A run needs at least one device that trains. <Link to={{ view: 'train' }}>Train in this tab</Link>, or invite
+          others.
+        </p>
+      )}
+      <ul class="plain">
+        {shown.map(({ client, engine }) => (
+          <li key={client}>
+            <ExternalText>{client}</ExternalText>{' '}
+            <small>
+              <ExternalText>{engine}</ExternalText>
+            </small>
+          </li>
+        ))}
+      </ul>
+      {more}
+      <Invitation />
     </Card>
   );
 }

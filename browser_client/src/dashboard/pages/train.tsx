@@ -11,8 +11,10 @@ import { useLoaded, useModel } from '../context';
 import { byteSize, percent, toDecimals } from '../format';
 import { metricOf } from '../metric';
 import { Banner, Bar, Card, Chip, Figure, Heading, Link, Problem } from '../parts/elements';
+import { FoldingCard } from '../parts/folding_card';
 import { Gallery } from '../parts/gallery';
 import { QrCode } from '../parts/qr_code';
+import { isTouched } from '../screen';
 
 export function TrainPage(): JSX.Element {
   const model = useModel();
@@ -34,27 +36,36 @@ export function TrainPage(): JSX.Element {
   };
   const isForbidden = model.me !== null && !model.hasRole('train');
   const running = participation?.view.running === true;
-  const isIdle = model.runList !== null && openRuns(model.runList).length === 0;
+  const open = openRuns(model.runList ?? []);
+  const isIdle = model.runList !== null && open.length === 0;
   const shown = participation?.view.shown ?? null;
   const consent = useConsent();
   return (
     <>
       <Heading title="Take part in training">
         {participation !== null && <Chip kind={participation.state}>{participation.state}</Chip>}
-        <span class="actions">
+      </Heading>
+      <div class="tools take-part">
+        <p>
+          {open.some((run) => run === model.own.run)
+            ? 'This device trains a shared model on your own examples, too, and sends back what it has learned.'
+            : 'This device trains a shared model on examples from the server, and sends back what it has learned.'}
+        </p>
+        {running ? (
+          <button id="pause" type="button" class="quiet" onClick={() => participation.pause()}>
+            Pause
+          </button>
+        ) : (
           <button
             id="start"
             type="button"
-            disabled={loading || running || isForbidden || model.tab === null}
+            disabled={loading || isForbidden || model.tab === null}
             onClick={() => void start()}
           >
-            {participation === null ? 'Start training' : 'Continue'}
+            {participation === null || participation.state === 'idle' ? 'Start training' : 'Continue'}
           </button>
-          <button id="pause" type="button" class="quiet" disabled={!running} onClick={() => participation!.pause()}>
-            Pause
-          </button>
-        </span>
-      </Heading>
+        )}
+      </div>
       {isForbidden && (
         <Banner>
           Your token allows watching runs, but not training. Ask the operator for a training token:{' '}
@@ -64,16 +75,29 @@ export function TrainPage(): JSX.Element {
       <Banner id="problem" role="alert">
         {problem || (participation?.view.problem ?? '')}
       </Banner>
-      {running && participation.screen.problem !== '' && isPhone() && (
+      {running && participation.screen.problem !== '' && isTouched() && (
         <p class="lead" id="screen">
           Keep the screen on: a locked phone stops training. {participation.screen.problem}
         </p>
       )}
       <div class="columns wide-first">
-        {shown === null ? consent : <TaskPanel view={participation!.view} held={shown} isIdle={isIdle} />}
         <div>
-          {shown === null ? <BeforeFirstTask participation={participation} isIdle={isIdle} /> : consent}
-          {model.hasRole('admin') && <Invitation />}
+          {shown !== null && <TaskPanel view={participation!.view} held={shown} isIdle={isIdle} />}
+          {shown === null && running && (
+            <Card title="This tab" id="client">
+              <p class="phase">{describeClient(participation.view, isIdle)}</p>
+            </Card>
+          )}
+          {consent}
+        </div>
+        <div>
+          <HowItWorks />
+          {model.tab !== null && <OwnExamplesLink />}
+          {model.hasRole('admin') && (
+            <FoldingCard title="Invite other devices" id="invite">
+              <Invitation />
+            </FoldingCard>
+          )}
           {participation !== null && <TrainingSetup participation={participation} />}
         </div>
       </div>
@@ -85,32 +109,19 @@ export function TrainPage(): JSX.Element {
 function useConsent(): JSX.Element {
   const { tab } = useModel();
   const { value, problem } = useLoaded(tab && 'consent', async () => ({ Consent: await tab!.loadConsent() }));
-  if (value === null) {
-    return (
-      <div>
-        <Problem>{problem && `The terms of the runs failed to load: ${problem}. Reload the dashboard.`}</Problem>
-      </div>
-    );
-  }
-  return (
-    <value.Consent>
-      <p>
-        <Link to={{ view: 'own' }} class="button quiet">
-          Train on my own examples
-        </Link>
-      </p>
-    </value.Consent>
-  );
+  if (value !== null) return <value.Consent />;
+  return <Problem>{problem && `The terms of the runs failed to load: ${problem}. Reload the dashboard.`}</Problem>;
 }
 
-/** Return true for phones and tablets. Other devices continue training while their screen is locked. */
-const isPhone = (): boolean => matchMedia('(pointer: coarse)').matches;
+const OwnExamplesLink = (): JSX.Element => (
+  <Link to={{ view: 'own' }} class="card card-link">
+    Use my own examples
+  </Link>
+);
 
-function BeforeFirstTask(props: { participation: Participation | null; isIdle: boolean }): JSX.Element {
-  const { participation, isIdle } = props;
+function HowItWorks(): JSX.Element {
   return (
-    <Card title="This tab" id="client">
-      {participation !== null && <p class="phase">{describeClient(participation.view, isIdle)}</p>}
+    <FoldingCard title="How it works" id="steps">
       <ol class="steps">
         <li>The tab downloads the shared model and the examples of one user.</li>
         <li>The model predicts the class of each example.</li>
@@ -118,7 +129,7 @@ function BeforeFirstTask(props: { participation: Participation | null; isIdle: b
         <li>The tab uploads the change of the model's weights. The next model combines the changes from many users.</li>
       </ol>
       <p class="lead">When you start, the tab downloads the training engine once (3 to 7 MB). Close the tab to stop.</p>
-    </Card>
+    </FoldingCard>
   );
 }
 
@@ -179,7 +190,7 @@ function TrainingSetup({ participation }: { participation: Participation }): JSX
     ['gateway', new URL(api!.base).host],
   ];
   return (
-    <Card title="Training setup" id="facts">
+    <FoldingCard title="Training setup" id="facts">
       <table class="settings">
         <tbody>
           {rows.map(([name, value]) => (
@@ -190,7 +201,7 @@ function TrainingSetup({ participation }: { participation: Participation }): JSX
           ))}
         </tbody>
       </table>
-    </Card>
+    </FoldingCard>
   );
 }
 
@@ -224,7 +235,7 @@ function activityOf(task: ActiveTask | null, download: ClientView['download']): 
 const invitation = record({ url: text(), hours: integer(1), clients: integer(1) });
 
 /** Invite other devices with a QR code, which contains a temporary training token. */
-function Invitation(): JSX.Element {
+export function Invitation(): JSX.Element {
   const model = useModel();
   const [created, setCreated] = useState<Checked<typeof invitation> | null>(null);
   const [problem, setProblem] = useState('');
@@ -242,7 +253,7 @@ function Invitation(): JSX.Element {
     }
   };
   return (
-    <Card title="Invite other devices" id="invite">
+    <>
       {created === null ? (
         <>
           <p class="lead">
@@ -264,6 +275,6 @@ function Invitation(): JSX.Element {
         </>
       )}
       <Problem>{problem}</Problem>
-    </Card>
+    </>
   );
 }

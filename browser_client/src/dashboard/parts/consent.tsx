@@ -1,12 +1,14 @@
 /** Shows what leaves the device in the runs on offer, and lets the person set demands. Reports do not load it. */
-import { type ComponentChildren, createContext, type JSX } from 'preact';
+import { createContext, type JSX } from 'preact';
 import { openRuns } from '../../gateway/api';
 import { type Offer, offerOf } from '../../privacy/offer';
 import { type Policy, type Terms, whyRefused, whyTooWeak, withChangedKeys } from '../../privacy/policy';
 import { explain } from '../../privacy/wording';
 import { useLoaded, useModel } from '../context';
 import { Card } from './elements';
+import { FoldingCard } from './folding_card';
 
+const TITLE = 'What leaves this device';
 const PLAIN: Offer = { state: 'open', terms: null };
 
 /** The offer that the page for own examples shows. */
@@ -27,37 +29,29 @@ export const obstacleOf = (terms: Terms | null, policy: Policy, own: boolean): s
   whyRefused(terms, policy) ?? (own && terms !== null ? whyTooWeak(terms) : null);
 
 /** Explain all open runs, because the tab gets tasks from each. Plain runs on the server's examples share one text. */
-export function OpenRunsConsent({ children }: { children?: ComponentChildren }): JSX.Element {
+export function OpenRunsConsent(): JSX.Element {
   const { runList, own } = useModel();
   const open = openRuns(runList ?? []);
   const plain = open.filter((run) => run !== own.run && runList!.find((line) => line.run === run)!.helpers === null);
   return (
-    <ConsentCard>
+    <FoldingCard title={TITLE} id="privacy">
       {runList !== null && open.length === 0 && <Explanation runs={[]} offer={{ state: 'no run' }} own={null} />}
       {plain.length > 0 && <Explanation runs={plain} offer={PLAIN} own={null} />}
       {open.map((run) => !plain.includes(run) && <RunExplanation key={run} run={run} />)}
       <Demands />
-      {children}
-    </ConsentCard>
+    </FoldingCard>
   );
 }
 
 /** Explain the one run for which the person adds examples. `own` names them. */
-export function OwnConsent(props: ExplanationProps & { children?: ComponentChildren }): JSX.Element {
+export function OwnConsent(props: ExplanationProps): JSX.Element {
   return (
-    <ConsentCard>
-      {props.children}
+    <Card title={TITLE} id="privacy">
       <Explanation {...props} />
       <Demands />
-    </ConsentCard>
+    </Card>
   );
 }
-
-const ConsentCard = ({ children }: { children: ComponentChildren }): JSX.Element => (
-  <Card title="What leaves this device" id="privacy">
-    {children}
-  </Card>
-);
 
 function RunExplanation({ run }: { run: string }): JSX.Element {
   return <Explanation runs={[run]} offer={useOffer(run)} own={useModel().own.run === run ? 'examples' : null} />;
@@ -107,6 +101,8 @@ const Folded = ({ title, items }: { title: string; items: readonly string[] }): 
     </details>
   );
 
+const unfoldCard = (element: Element | null): void => element?.closest('details')?.setAttribute('open', '');
+
 /** Show why the tab does not train for a run. If a helper's key has changed, ask whether to trust the new one. */
 function Obstacle({ terms, isOwn }: { terms: Terms | null; isOwn: boolean }): JSX.Element | null {
   const { demands } = useModel().tab!;
@@ -117,7 +113,7 @@ function Obstacle({ terms, isOwn }: { terms: Terms | null; isOwn: boolean }): JS
   // Do not ask if the tab would refuse the run with any answer.
   const isAsked = terms !== null && whyRefused(terms, { ...policy, known: new Map() }) === null;
   return (
-    <div class="banner" data-kind="problem">
+    <div class="banner" data-kind="problem" ref={unfoldCard}>
       <p role="alert">
         The tab does not {isOnlyOwn ? 'use your examples' : 'train'} here, because {reason}.
       </p>

@@ -142,7 +142,7 @@ export function Choice<T extends string>({ label, options, chosen, onChoose }: C
 }
 
 interface FileButtonProps {
-  readonly label: string;
+  readonly label: ComponentChildren;
   readonly isFolder?: boolean;
   /** The types of files that the browser's dialog offers. */
   readonly accept?: string;

@@ -2,6 +2,7 @@
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { counted } from '../format';
+import { isNarrow, isTouched, TOUCH_HEIGHT } from '../screen';
 
 /** The heading of a column: its text, or the content and attributes of its cell. A null text is no heading. */
 type ColumnHeading = string | { readonly text: ComponentChildren; readonly title?: string; readonly class?: string };
@@ -76,7 +77,7 @@ export function useFirstRows<T>(
 interface LongListProps {
   readonly label: string;
   readonly count: number;
-  /** Height of every row, in pixels. */
+  /** Height of every row, in pixels. Rows are higher on screens for fingers. */
   readonly rowHeight: number;
   /** Largest height of the list, in rows. */
   readonly visibleRows?: number;
@@ -89,7 +90,9 @@ interface LongListProps {
 const EXTRA_ROWS = 6;
 
 /** A scrollable list that renders only the visible rows, so that it can have any length. */
-export function LongList({ label, count, rowHeight, visibleRows = 14, row, start = 0 }: LongListProps): JSX.Element {
+export function LongList(props: LongListProps): JSX.Element {
+  const { label, count, visibleRows = 14, row, start = 0 } = props;
+  const rowHeight = isNarrow() || isTouched() ? TOUCH_HEIGHT : props.rowHeight;
   const list = useRef<HTMLDivElement>(null);
   const [top, setTop] = useState(start * rowHeight);
   const scrolledTo = useRef(0);
@@ -98,7 +101,7 @@ export function LongList({ label, count, rowHeight, visibleRows = 14, row, start
     if (start !== scrolledTo.current) list.current!.scrollTop = start * rowHeight;
     scrolledTo.current = start;
   }, [start]);
-  const height = Math.min(count, visibleRows) * rowHeight;
+  const height = Math.min(count * rowHeight, visibleRows * props.rowHeight);
   const first = Math.max(0, Math.min(count, Math.floor(top / rowHeight)) - EXTRA_ROWS);
   const last = Math.min(count, Math.ceil((top + height) / rowHeight) + EXTRA_ROWS);
   return (

@@ -24,6 +24,8 @@ export const RunLine = record({
   is_protected: withDefault(withDefault(flag, false), false),
   helpers: optional(named(optional(SignedStatement))),
   artifacts: optional(Ref),
+  classes: withDefault(list(text()), []),
+  class_count: withDefault(integer(0), 0),
 });
 export type RunLine = Checked<typeof RunLine>;
 

@@ -1,0 +1,42 @@
+/** The predictions of a run's newest model for examples from this device. Predicting changes no model. */
+import { useEffect } from 'preact/hooks';
+import { displayName } from '../../runs/details';
+import type { Guess } from '../../training/own_examples';
+import { useModel } from '../context';
+import { percent } from '../format';
+import type { OpenRun } from '../model';
+
+export interface Guesses {
+  /** The most probable classes of each example, or null until the model has predicted them. */
+  readonly guesses: readonly (readonly Guess[])[] | null;
+  /** Why there are no predictions, or an empty text if there are some. */
+  readonly status: string;
+}
+
+/** Predict the classes of a shard's examples, and again with each new model of the run. */
+export function useGuesses({ playback }: OpenRun, shard: Uint8Array<ArrayBuffer> | null): Guesses {
+  const tab = useModel().tab!;
+  const hasEnded = playback.view.finished_at !== null;
+  const spec = playback.isRead ? playback.latestData('fedbus.round.planned')?.spec : undefined;
+  const model = playback.latestData('fedbus.model.published')?.model;
+  useEffect(() => {
+    if (shard === null || spec === undefined) return;
+    void tab.load().then((loaded) => loaded.guess(playback.run, spec, shard, model));
+  }, [shard, spec === undefined, model?.sha256]);
+  const guesses = tab.participation?.guessesFor(playback.run, shard) ?? null;
+  if (guesses !== null) return { guesses, status: '' };
+  if (spec !== undefined) return { guesses, status: 'The model is making its predictions.' };
+  return {
+    guesses,
+    status: hasEnded
+      ? 'The run has ended before its first round, so there are no predictions.'
+      : 'The model makes its predictions as soon as the first round starts.',
+  };
+}
+
+export function guessText(guesses: readonly Guess[] | null, classes: readonly string[], isQuantity = false): string {
+  if (guesses === null) return 'predicting …';
+  // The levels of a quantity have no probabilities.
+  if (isQuantity) return `estimate: ${classes[guesses[0]!.index]}`;
+  return guesses.map(({ index, share }) => `${displayName(classes[index]!)} ${percent(share)}`).join(', ');
+}

@@ -1,0 +1,146 @@
+/** Own images for a run's model: a card to try photos, and a card for each class to add photos for the training. */
+import type { JSX } from 'preact';
+import { useEffect, useMemo } from 'preact/hooks';
+import { displayName } from '../../runs/details';
+import type { ImageSpec, Manifest } from '../../schemas/generated/manifest';
+import { targetOf, toImages } from '../../training/image_files';
+import { type Images, readImages, writeImages } from '../../training/safetensors';
+import { useModel } from '../context';
+import { percent, shortList } from '../format';
+import type { OpenRun } from '../model';
+import { Bar, Card, ExternalText, FileButton, Problem } from '../parts/elements';
+import { ImageCanvas } from '../parts/gallery';
+import type { Encode, OwnExample, OwnList } from './examples';
+import { useGuesses } from './guesses';
+import { OwnTraining } from './training';
+
+/** Most classes that get a card each. A model such as ViT has a thousand. */
+const MAX_CARDS = 20;
+
+export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: ImageSpec }): JSX.Element {
+  const { run, manifest, images } = props;
+  const { classes } = images;
+  const model = useModel();
+  const { own } = model;
+  const target = targetOf(manifest, images);
+  const isGrey = target.channels === 1;
+  const invertLight = isGrey && own.invertLight;
+  const format = JSON.stringify({ ...target, invertLight });
+  useEffect(() => {
+    const encode = convertingOnce((file) => toImages([file], target, invertLight));
+    for (const list of [own.images, own.tried]) void list.convertTo(format, encode);
+  }, [format]);
+  const add = (files: readonly File[], label: string | null = null): void =>
+    void readable(files, label).then((read) => own.images.add(...read));
+  const converted = useImages(own.images);
+  const hasCards = classes.length <= MAX_CARDS;
+  const inversion = isGrey && (
+    <label>
+      <input
+        type="checkbox"
+        checked={own.invertLight}
+        onChange={(event) => {
+          own.invertLight = event.currentTarget.checked;
+          model.drawNow();
+        }}
+      />{' '}
+      Invert images with a light background (for models trained on light objects on black)
+    </label>
+  );
+  const hasEnded = run.playback.view.finished_at !== null;
+  return (
+    <>
+      <TryPhoto run={run} classes={classes}>
+        {hasEnded && inversion}
+      </TryPhoto>
+      {!hasEnded && (
+        <OwnTraining
+          run={run}
+          noun="images"
+          own={own.images}
+          classes={classes}
+          onFiles={add}
+          onCardFiles={hasCards ? add : undefined}
+          titleOf={(file) => file.name}
+          renderItem={(file, index) => <ImageCanvas images={converted!} index={index} label={file.name} />}
+        >
+          <p class="lead">
+            The model can also propose the classes. Add images here, or drop them anywhere on the dashboard.
+            {!hasCards && ` The model knows these classes: ${shortList(classes, 40)}.`}
+          </p>
+          <div class="tools">
+            <FileButton label="Add unsorted images" accept="image/*" onChoose={add} />
+            {inversion}
+          </div>
+        </OwnTraining>
+      )}
+    </>
+  );
+}
+
+/** Show what the run's newest model sees in photos. They are apart from the examples, so a training goes on. */
+function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: JSX.Element | false }): JSX.Element {
+  const { run, classes, children } = props;
+  const { own, tab } = useModel();
+  const { tried } = own;
+  const images = useImages(tried);
+  const { guesses, status } = useGuesses(run, tried.shard);
+  const choose = (files: readonly File[]): void => void readable(files, null).then((read) => tried.replace(...read));
+  return (
+    <Card title="Try the model" id="try" aside={<FileButton label="Try a photo" accept="image/*" onChoose={choose} />}>
+      <Problem>{tried.problem}</Problem>
+      {images !== null && tried.chosen.length > 0 && (
+        <>
+          <ol class="tried plain">
+            {tried.chosen.map(({ item }, at) => (
+              <li key={at}>
+                <ImageCanvas images={images} index={at} label={item.name} />
+                <div>
+                  {guesses?.[at]?.map(({ index, share }) => (
+                    <div key={index} class="guess">
+                      <ExternalText>{displayName(classes[index]!)}</ExternalText> <span>{percent(share)}</span>
+                      <Bar label={classes[index]!} share={share} />
+                    </div>
+                  ))}
+                </div>
+              </li>
+            ))}
+          </ol>
+          {guesses === null && <p class="lead">{tab!.participation?.view.problem || status}</p>}
+        </>
+      )}
+      <small>The photo stays here and trains nothing.</small>
+      {children && <div class="tools">{children}</div>}
+    </Card>
+  );
+}
+
+const useImages = ({ shard }: OwnList<File>): Images | null => useMemo(() => shard && readImages(shard), [shard]);
+
+/** Return an encoder that converts each file only once. People add photos one by one, and large ones decode slowly. */
+function convertingOnce(convert: (file: File) => Promise<Images>): Encode<File> {
+  const converted = new WeakMap<File, Images>();
+  return async (files) => {
+    for (const file of files) if (!converted.has(file)) converted.set(file, await convert(file));
+    const first = converted.get(files[0]!)!;
+    const data = new Uint8Array(files.length * first.data.length);
+    files.forEach((file, at) => data.set(converted.get(file)!.data, at * first.data.length));
+    return writeImages({ ...first, count: files.length, data });
+  };
+}
+
+/** Return the files as examples of a class, and a problem that names those that the browser cannot read as images. */
+async function readable(files: readonly File[], label: string | null): Promise<[OwnExample<File>[], string]> {
+  const unreadable: string[] = [];
+  const read: OwnExample<File>[] = [];
+  for (const file of files) {
+    const bitmap = await createImageBitmap(file).catch(() => null);
+    if (bitmap === null) unreadable.push(file.name);
+    else read.push({ item: file, label, isInCard: label !== null });
+    bitmap?.close();
+  }
+  return [
+    read,
+    unreadable.length > 0 ? `This browser cannot read these files as images: ${unreadable.join(', ')}.` : '',
+  ];
+}
