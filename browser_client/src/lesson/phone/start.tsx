@@ -53,12 +53,12 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
   // A reload after the end of the lesson must not try its code again.
   history.replaceState(null, '', '#/join');
   const api = new GatewayApi(BASE, seat.token);
-  const over = new AbortController();
+  let following = new AbortController();
   let isDue = false;
   const draw = (): void => {
     isDue = false;
     const { view, deleted } = phone;
-    if (deleted !== null) over.abort();
+    if (deleted !== null) following.abort();
     root.dataset.step = view?.step ?? 'join';
     root.dataset.state = deleted === null ? (view?.state ?? 'joining') : 'over';
     root.dataset.round = String(phone.checked?.view.round ?? '');
@@ -71,10 +71,19 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
   };
   const makeLearner = (animal: string, onChange: () => void): Learner => new Learner(api, animal, onChange);
   const phone = new Phone(seat, new Reporter(api.fetchFrom), makeLearner, drawSoon);
+  // A request from before the phone was locked may never be answered, so the page does not wait for it.
+  const followAfresh = (): void => {
+    following.abort();
+    const { signal } = (following = new AbortController());
+    const onError = (error: GatewayError): void => void (signal.aborted || phone.onError(error));
+    void follow('lesson/phone', seat.token, PhoneView, { onView: (view) => phone.onView(view), onError }, signal);
+  };
+  document.addEventListener('visibilitychange', () => {
+    phone.setHidden(document.hidden);
+    if (!document.hidden && phone.deleted === null) followAfresh();
+  });
   phone.setHidden(document.hidden);
-  document.addEventListener('visibilitychange', () => phone.setHidden(document.hidden));
-  const handlers = { onView: phone.onView.bind(phone), onError: phone.onError.bind(phone) };
-  void follow('lesson/phone', seat.token, PhoneView, handlers, over.signal);
+  followAfresh();
 }
 
 function CodeForm({
