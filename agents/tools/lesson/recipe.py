@@ -3,7 +3,7 @@
 The class has to see three things: the model learns at once, shouting saboteurs ruin it, and a robust rule repairs it.
 Three choices make that hold for any number of phones and earlier rounds:
 
-- Weight decay lets each round forget about 40 % of the model. So a long honest past does not protect the model, and a
+- Weight decay lets each round forget about a third of the model. So a long honest past does not protect the model, and a
   long attack does not delay its recovery.
 - The loss has a high temperature, so an update hardly depends on how wrong the model is. Otherwise, the honest phones
   undo an attack in the next round, and the curve jumps up and down.
@@ -28,7 +28,7 @@ FEWEST_TO_CHEAT = 3
 """Fewest phones of which the honest ones are a majority."""
 LOUDNESS = 10
 """Factor by which a shouting saboteur multiplies its update."""
-_EPOCHS, _LEARNING_RATE, _WEIGHT_DECAY = 3, 0.25, 0.6
+_EPOCHS, _LEARNING_RATE, _WEIGHT_DECAY = 3, 0.2, 0.7
 
 
 def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
