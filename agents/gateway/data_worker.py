@@ -36,6 +36,7 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import SHOWN_COLUMNS, SMALL, PhotoChoices, summarise
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
 from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.suggested_build import build_command
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
@@ -248,7 +249,7 @@ def choose(classes: Sequence[str], chosen: Mapping[str, str]) -> PhotoChoices:
         QuestionError: a choice is impossible.
     """
     labellers = (*((TRUTH,) if classes else ()), f"{_CLASSIFIER}{EXAMPLE_MODEL}", "openai")
-    models = (*((SMALL,) if classes else ()), DEFAULT_MODEL)
+    models = (*((SMALL, FEW_PHOTOS_MODEL) if classes else ()), DEFAULT_MODEL)
     labeller = chosen[LABELLER_OPTION] or labellers[0]
     # An image classifier can only name its own classes, which DEFAULT_MODEL has, too.
     model = chosen[MODEL_OPTION] or (DEFAULT_MODEL if labeller.startswith(_CLASSIFIER) else models[0])
@@ -258,6 +259,8 @@ def choose(classes: Sequence[str], chosen: Mapping[str, str]) -> PhotoChoices:
         _check_name(labeller.removeprefix(_CLASSIFIER), LABELLER_OPTION, labellers)
     if model == SMALL and not classes:
         raise asking_again("a small model needs a folder of photos for each class", MODEL_OPTION, models)
+    if model == FEW_PHOTOS_MODEL and labeller != TRUTH:
+        raise asking_again("this model learns only from the names of the photos' folders", MODEL_OPTION, models)
     if model != SMALL:
         _check_name(model, MODEL_OPTION, models)
     return PhotoChoices(model=model, labeller=labeller, models=models, labellers=labellers)

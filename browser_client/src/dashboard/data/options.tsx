@@ -42,6 +42,7 @@ const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   split: { 'by-user': 'whole users', 'within-users': 'examples of every user' },
   model: {
     [SMALL]: 'a small model',
+    'timm/mobilenetv3_small_100.lamb_in1k': 'MobileNet, for few photos',
     'google/vit-base-patch16-224': 'ViT-base',
   },
   labeller: {
@@ -69,7 +70,7 @@ const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
   sheet: ['Sheet', 'The sheet of the spreadsheet.'],
   model: [
     'Model',
-    'A small one is built for these photos. ViT-base knows 1,000 things. Others are on the Hugging Face hub.',
+    'A small one needs hundreds of photos, MobileNet about ten of each class. ViT-base knows 1,000 things.',
   ],
   labeller: ['Labels', 'Who says what each photo shows: the names of the folders, or another model.'],
 };

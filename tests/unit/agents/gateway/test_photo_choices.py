@@ -10,6 +10,7 @@ from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
 from fedbus.agents.gateway.data_worker import LABELLER_OPTION, MODEL_OPTION, TRUTH, choose
 from fedbus.agents.runtime.run_control.data_summary import SMALL
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.data.errors import QuestionError
 
 CLASSIFIER = f"model:{EXAMPLE_MODEL}"
@@ -20,6 +21,7 @@ CLASSIFIER = f"model:{EXAMPLE_MODEL}"
     [
         (("cat", "dog"), "", "", (SMALL, TRUTH)),
         (("cat", "dog"), DEFAULT_MODEL, "", (DEFAULT_MODEL, TRUTH)),
+        (("cat", "dog"), FEW_PHOTOS_MODEL, "", (FEW_PHOTOS_MODEL, TRUTH)),
         (("cat", "dog"), "", CLASSIFIER, (DEFAULT_MODEL, CLASSIFIER)),
         (("cat", "dog"), "", "openai", (SMALL, "openai")),
         ((), "", "", (DEFAULT_MODEL, CLASSIFIER)),
@@ -31,13 +33,14 @@ def test_photos_get_a_model_and_a_labeller_that_fit_each_other(
 ) -> None:
     photos = choose(classes, {MODEL_OPTION: model, LABELLER_OPTION: labeller})
     assert (photos.model, photos.labeller) == expected
-    assert (SMALL in photos.models, TRUTH in photos.labellers) == (bool(classes), bool(classes))
+    assert {SMALL in photos.models, FEW_PHOTOS_MODEL in photos.models, TRUTH in photos.labellers} == {bool(classes)}
 
 
 @pytest.mark.parametrize(
     ("model", "labeller", "option"),
     [
         (SMALL, "", MODEL_OPTION),
+        (FEW_PHOTOS_MODEL, "", MODEL_OPTION),
         ("here", "", MODEL_OPTION),
         ("../model", "", MODEL_OPTION),
         ("", TRUTH, LABELLER_OPTION),
