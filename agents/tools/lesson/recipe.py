@@ -3,8 +3,8 @@
 The class has to see three things: the model learns at once, shouting saboteurs ruin it, and a robust rule repairs it.
 Three choices make that hold for any number of phones and earlier rounds:
 
-- Weight decay lets each round forget about a third of the model. So a long honest past does not protect the model, and a
-  long attack does not delay its recovery.
+- Weight decay lets each round forget about a third of the model. So a long honest past does not protect the model, and
+  a long attack does not delay its recovery.
 - The loss has a high temperature, so an update hardly depends on how wrong the model is. Otherwise, the honest phones
   undo an attack in the next round, and the curve jumps up and down.
 - About a fifth of the phones cheat, so that one ``LOUDNESS`` suits all classes.
