@@ -78,7 +78,7 @@ export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => 
 const short = (url: string): string => url.replace(/^http:\/\/|\/$/g, '');
 
 /** Return the link with which phones join, and a menu of the laptop's addresses if it has several. */
-function useLink({ addresses, code }: Lesson['view']): { link: string | null; menu: JSX.Element | false } {
+function useLink({ addresses, code }: Lesson['view']): { link: string; menu: JSX.Element | false } {
   const redraw = useState('')[1];
   const address = addresses.find((one) => one === sessionStorage.getItem(ADDRESS_KEY)) ?? addresses[0];
   const choose = (chosen: string): void => {
@@ -97,7 +97,8 @@ function useLink({ addresses, code }: Lesson['view']): { link: string | null; me
       </select>
     </label>
   );
-  return { link: address === undefined ? null : new URL(code, address).href, menu };
+  // Without an address, other windows of this laptop can still join.
+  return { link: new URL(code, address ?? location.href).href, menu };
 }
 
 const Invitation = ({ link }: { link: string }): JSX.Element => (
@@ -112,15 +113,18 @@ export function Join({ view }: Lesson): JSX.Element {
   const { phones } = view;
   return (
     <>
-      {link === null ? <Unreachable /> : <Invitation link={link} />}
+      <Invitation link={link} />
       <section class="join">
         <h2>
           {phones.length === 0
             ? 'Test with one phone first'
             : `${quantity(phones.length, 'phones')} ${phones.length === 1 ? 'is' : 'are'} here`}
         </h2>
-        {phones.length === 0 ? (
+        {phones.length === 0 && view.addresses.length === 0 ? (
+          <Unreachable />
+        ) : phones.length === 0 ? (
           <>
+            {' '}
             <p>Connect it to the same Wi-Fi as this laptop, and scan the code. Its animal appears here.</p>
             <p class="advice">
               <b>No animal?</b> Many school networks keep devices apart. Switch on the laptop’s hotspot, and connect the
@@ -142,9 +146,9 @@ export function Join({ view }: Lesson): JSX.Element {
   );
 }
 
-export function Latecomers({ view }: Lesson): JSX.Element | null {
+export function Latecomers({ view }: Lesson): JSX.Element {
   const { link } = useLink(view);
-  return link === null ? null : (
+  return (
     <DialogButton label={`Late? ${short(link)}`} title="Join with your phone">
       <Invitation link={link} />
     </DialogButton>

@@ -30,7 +30,7 @@ export function Training(lesson: Lesson): JSX.Element {
           <p class="soft">
             {score && (score.round === 0 ? 'Before training. ' : `After round ${score.round}. `)}
             {hasTest
-              ? 'The model never learns from these test photos.'
+              ? 'Counted on the test photos.'
               : 'The phones count their own photos. The model trains on these, so new photos are harder.'}
           </p>
           <Curve {...lesson} />
