@@ -34,8 +34,10 @@ export default defineConfig(({ mode }) => ({
         ...(mode === 'production' ? [clientBundlesPlugin(), clientPackagePlugin(), compressedPlugin()] : []),
       ],
   worker: { format: 'es', plugins: () => [patchOrtPlugin()] },
-  // Select the builds of onnxruntime-web that load their binaries from the folder of the page. A single file has no folder.
+  // Select the builds of onnxruntime-web that load their binaries from the page's folder. The kept model has none.
   resolve: mode === 'kept' ? {} : { conditions: ['onnxruntime-web-use-extern-wasm', ...defaultClientConditions] },
+  // In Firefox, onnxruntime-web throws while it is imported if its own URL begins with `file:`.
+  define: mode === 'kept' ? { 'import.meta.url': '"about:blank"' } : {},
   optimizeDeps: { exclude: ['onnxruntime-web', 'onnxruntime-web-training'] },
   build: {
     target: 'es2022',

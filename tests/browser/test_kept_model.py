@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
+import json
 import shutil
+import subprocess
 from functools import partial
 from pathlib import Path
 
@@ -20,7 +23,7 @@ from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.data.dataset import load_dataset
 from fedbus.data.images.decoding import read_image
-from tests.browser.conftest import DIST, build, is_dist_current
+from tests.browser.conftest import DIST, build, is_dist_current, launched
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce
 
@@ -82,6 +85,32 @@ async def test_the_file_answers_like_the_native_engine_without_a_network(chromiu
         assert str(policy).startswith("default-src 'none';")
         await page.evaluate(AXE.read_text())
         assert await problems_of(page) == []
+
+
+async def test_a_laptops_camera_is_on_only_until_the_photo_is_taken(chromium: Browser, kept: Path) -> None:
+    async with launched("--use-fake-device-for-media-stream", "--use-fake-ui-for-media-stream") as with_camera:
+        page = await with_camera.new_page()
+        await page.goto(kept.as_uri())
+        await page.get_by_role("button", name="Use the camera").click()
+        await page.get_by_role("button", name="Take the photo").click()
+        await expect(page.get_by_label("Answer")).to_contain_text("The model says")
+        assert await page.locator("video").evaluate("video => video.srcObject.active") is False
+    async with await chromium.new_page() as page:
+        await page.goto(kept.as_uri())
+        await page.get_by_role("button", name="Use the camera").click()
+        await expect(page.get_by_role("alert")).to_contain_text("The camera does not work")
+
+
+async def test_firefox_starts_the_model(kept: Path) -> None:
+    firefox = shutil.which("firefox-esr") or shutil.which("firefox")
+    assert firefox is not None, "install Debian's package firefox-esr"
+    started = """new Promise((resolve) => setInterval(() => {
+        if (document.querySelector('input, .problem')) resolve(document.querySelector('main p').textContent);
+    }, 50))"""
+    command = ["node", str(Path(__file__).with_name("firefox_page.mjs")), firefox, kept.as_uri(), started]
+    done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=100)
+    assert done.returncode == 0, done.stderr
+    assert ", ".join(THINGS) in json.loads(done.stdout)
 
 
 async def test_a_damaged_file_says_what_to_do(chromium: Browser, kept: Path) -> None:

@@ -8,11 +8,12 @@ import type { Guess } from '../../training/own_examples';
 import { Bars, PhotoButton } from '../bars';
 import { shrunk } from '../photos';
 import { type KeptModel, openKeptModel } from './model';
+import { Webcam } from './webcam';
 
 /** The answer to the newest photo, or a sentence that says why there is none. */
 type Result = { readonly photo: Blob; readonly guesses: readonly Guess[] } | string;
 
-async function resultOf(model: KeptModel, file: File): Promise<Result> {
+async function resultOf(model: KeptModel, file: ImageBitmapSource): Promise<Result> {
   const photo = await shrunk(file);
   if (photo === null) return 'This browser cannot read that file as a photo. Choose another one, such as a JPEG.';
   return model.guess(photo).then(
@@ -33,11 +34,9 @@ function Trial({ model }: { model: KeptModel }): JSX.Element {
   const [result, setResult] = useState<Result | null>(null);
   // The engine takes one photo at a time.
   const work = useRef(Promise.resolve());
-  const choose = ([file]: readonly File[]): void => {
+  const choose = ([file]: readonly ImageBitmapSource[]): void => {
     work.current = work.current.then(() => resultOf(model, file!)).then(setResult);
   };
-  // On a laptop, both buttons would open the same list of files.
-  const hasCamera = 'capture' in document.createElement('input');
   return (
     <>
       <p>
@@ -50,8 +49,12 @@ function Trial({ model }: { model: KeptModel }): JSX.Element {
         ))}
         . It must choose one of them, whatever you show it.
       </p>
-      {hasCamera && <PhotoButton text="Photograph something new" source="camera" onChoose={choose} />}
-      <PhotoButton text="Choose a photo" source="one" isQuiet={hasCamera} onChoose={choose} />
+      {'capture' in HTMLInputElement.prototype ? (
+        <PhotoButton text="Photograph something new" source="camera" onChoose={choose} />
+      ) : (
+        <Webcam onPhoto={(photo) => choose([photo])} onProblem={setResult} />
+      )}
+      <PhotoButton text="Choose a photo" source="one" isQuiet onChoose={choose} />
       {typeof result === 'string' ? <Problem text={result} /> : result && <Bars things={model.things} {...result} />}
     </>
   );
