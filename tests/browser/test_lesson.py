@@ -1,0 +1,177 @@
+"""A teacher and phones go through a lesson over plain HTTP, with the real broker, agents and pages."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import io
+import os
+import random
+import tempfile
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import httpx
+import pytest
+import pytest_asyncio
+from PIL import Image, ImageDraw
+from playwright.async_api import Browser, Page, expect
+
+from benchmarks.rehearsal.school import FLAG, School, lesson_command, shown
+from benchmarks.rehearsal.steps import rehearse
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.tools.lesson import rounds
+from fedbus.agents.tools.lesson.messages import MAX_PHOTO_BYTES
+from fedbus.agents.tools.lesson.model_folder import prepare
+from fedbus.agents.tools.lesson.service import serve_lessons
+from fedbus.bus.process.tasks import background
+from tests.browser.conftest import launched
+from tests.browser.test_dashboard import AXE, problems_of
+from tests.conftest import BuiltOnce, wait_for
+
+pytestmark = pytest.mark.asyncio(loop_scope="session")
+SHAPES = ("ball", "triangle", "ladder", "cross", "dots")
+HIDE = """hidden => {
+    Object.defineProperty(document, 'hidden', { value: hidden, configurable: true });
+    document.dispatchEvent(new Event('visibilitychange'));
+}"""
+
+
+def drawn(shape: str, count: int, phone: int) -> list[bytes]:
+    """Return fake photos of a shape, each with other colours, size, place and angle."""
+    choice, files = random.Random(f"{shape} {phone}"), [io.BytesIO() for _ in range(count)]
+    for file in files:
+        paper, ink = (tuple(choice.randrange(low, low + 90) for _ in "rgb") for low in (160, 0))
+        picture = Image.new("RGB", (320, 320), paper)
+        pen, half = ImageDraw.Draw(picture), choice.randrange(70, 110)
+        low, high = 160 - half, 160 + half
+        steps = range(low, high + 1, half // 2)
+        if shape == "ball":
+            pen.ellipse((low, low, high, high), ink)
+        elif shape == "triangle":
+            pen.regular_polygon((160, 160, half), 3, fill=ink)
+        elif shape == "dots":
+            for spot in ((x, y) for x in steps for y in steps):
+                pen.circle(spot, 10, ink)
+        else:
+            across, down = (steps, (low, high)) if shape == "ladder" else ((160,), (160,))
+            for line in (*((low, y, high, y) for y in across), *((x, low, x, high) for x in down)):
+                pen.line(line, ink, 14)
+        shift = choice.randrange(-25, 25), choice.randrange(-25, 25)
+        picture.rotate(choice.uniform(-30, 30), translate=shift, fillcolor=paper).save(file, "JPEG")
+    return [file.getvalue() for file in files]
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def browser() -> AsyncIterator[Browser]:
+    async with launched("--disable-gpu", FLAG) as launched_browser:
+        yield launched_browser
+
+
+@contextlib.asynccontextmanager
+async def lesson_here() -> AsyncIterator[tuple[str, httpx.AsyncClient]]:
+    """Serve lessons in this process. Yield the teacher's link, and a client with the teacher's token."""
+    links: asyncio.Queue[str] = asyncio.Queue()
+    async with background(serve_lessons(Path(), "127.0.0.1", 0, lambda link, _: links.put_nowait(link))):
+        link = await links.get()
+        headers = {"Authorization": f"Bearer {link.partition('=')[2]}"}
+        async with httpx.AsyncClient(base_url=link.partition("/#")[0], headers=headers, trust_env=False) as client:
+            yield link, client
+
+
+async def check_refusals(teacher: httpx.AsyncClient, phone: Page) -> None:
+    """Check that a pupil can neither give orders nor read who cheats, and that wrong input gets a reason."""
+    token = await phone.evaluate("JSON.parse(localStorage['fedbus.lesson.seat']).token")
+    pupil = {"Authorization": f"Bearer {token}"}
+    assert (await teacher.post("/lesson/orders", json={"type": "end"}, headers=pupil)).status_code == 403
+    paths = ("/lesson", "/lesson/model.html", "/runs", "/runs/lesson-1/events", "/metrics")
+    assert [(await teacher.get(path, headers=pupil)).status_code for path in paths] == [403, 403, 404, 404, 404]
+    assert "not the code" in (await teacher.post("/lesson/join", json={"code": "0é"})).text
+    assert "have photos" in (await teacher.post("/lesson/orders", json={"type": "open", "things": ["a", "b"]})).text
+    for body, code in ((b"no photo", "[picture_unreadable]"), (bytes(MAX_PHOTO_BYTES + 1), "[order]")):
+        answer = await teacher.post("/lesson/photos?thing=0", content=body, headers={"Content-Type": "image/jpeg"})
+        assert code in answer.text
+
+
+async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
+    browser: Browser, client_page: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    # Building the lesson's own model takes longer than this whole test.
+    monkeypatch.setattr(rounds, "artifacts_for", lambda *_: DEFAULT_ARTIFACTS)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setenv("FEDBUS_GATEWAY_STATIC_DIR", str(client_page))
+    school = School(browser, SHAPES[:2], drawn)
+    async with lesson_here() as (link, client):
+        await school.arrive(link)
+        await school.press("Open the lesson")
+        await school.join(2)
+        awake, locked = school.phones
+        assert not await awake.evaluate("isSecureContext")
+        assert "token" not in school.teacher.url
+        posted: list[int] = []
+        awake.on("request", lambda request: posted.append(len(request.post_data_buffer or b"")))
+        await school.press("Start with photos")
+        await school.take_photos()
+        await school.press("Next: train")
+
+        await locked.evaluate(HIDE, True)
+        await shown(school.teacher.get_by_text("1 asleep"))
+        await school.train(1)
+        await locked.evaluate(HIDE, False)
+        await wait_for(lambda: is_ready(client, 2))
+        await school.train(2)
+        # Some phones stop a page without telling it.
+        debugger = await locked.context.new_cdp_session(locked)
+        await debugger.send("Debugger.enable")
+        await debugger.send("Debugger.pause")
+        await school.train(3)
+        await debugger.detach()
+        results = (await client.get("/lesson")).json()["rounds"]
+        assert [len(result["changes"]) for result in results] == [0, 1, 2, 1]
+        assert 0 < results[2]["changes"][0] < results[2]["changes"][1], "each phone trains on its own photos"
+        assert 0 < max(posted) < 200, "a phone posts only its reports"
+        await check_refusals(client, awake)
+
+        (folder,) = tmp_path.glob("fedbus-tmp-lesson-*")
+        await school.teacher.get_by_role("navigation").get_by_role("button", name="end").click()
+        await school.delete()
+        await expect(school.teacher.get_by_role("list", name="Deleted")).to_contain_text("4 changes from the phones")
+        assert not folder.exists()
+        for page in school.phones:
+            await shown(page.get_by_text("your 10 photos"))
+            assert await page.evaluate("localStorage.length + sessionStorage.length") == 0
+        await school.close()
+    assert list(tmp_path.glob("fedbus-tmp-lesson-*")) == []
+
+
+async def is_ready(client: httpx.AsyncClient, phones: int) -> bool:
+    states = [phone["state"] for phone in (await client.get("/lesson")).json()["phones"]]
+    return sum(state in ("ready", "sent") for state in states) == phones
+
+
+@pytest.fixture(scope="session")
+def lesson_model(built_once: BuiltOnce) -> Path:
+    return built_once("lesson-model", lambda folder: prepare(folder, report=print))
+
+
+@pytest.mark.large
+@pytest.mark.timeout(1_500)
+@pytest.mark.parametrize(("things", "phones", "good"), [(2, 30, 0.95), (5, 5, 0.8)])
+async def test_a_class_goes_through_all_six_steps(
+    browser: Browser, client_page: Path, lesson_model: Path, things: int, phones: int, good: float
+) -> None:
+    async def check(name: str, page: Page) -> None:
+        await page.evaluate(AXE.read_text())
+        assert await problems_of(page) == [], name
+        side = "Width" if name.startswith("phone") else "Height"
+        assert await page.evaluate(f"document.documentElement.scroll{side} <= inner{side}"), f"{name} scrolls"
+
+    school = School(browser, SHAPES[:things], drawn)
+    async with lesson_command(lesson_model, {**os.environ, "FEDBUS_GATEWAY_STATIC_DIR": str(client_page)}) as link:
+        outcome = await rehearse(school, link, phones, check)
+    assert min(outcome.scores["honest"], outcome.scores["defended"]) >= good
+    assert outcome.scores["loud"] <= outcome.scores["honest"] - 0.3
+    assert outcome.answers == {shape: shape for shape in SHAPES[:things]}
+    # The laptop is gone, and a phone still has the model.
+    assert await school.try_photo(school.phones[-1], SHAPES[1]) == SHAPES[1]
+    await school.close()
