@@ -23,6 +23,15 @@ export const toDecimals = (value: number | null, digits: number): string =>
 /** Format a number with three significant digits, because it may be far below 1: "0.00002". */
 export const toSignificant = (value: number): string => String(Number(value.toPrecision(3)));
 
+/** JavaScript writes smaller numbers with an exponent. */
+const SMALLEST_DECIMAL = 0.000001;
+
+/** Explain a learning rate in a sentence, without an exponent. */
+export function learningRateText(rate: number): string {
+  const size = rate < SMALLEST_DECIMAL ? `almost zero: below ${SMALLEST_DECIMAL}` : toSignificant(rate);
+  return `The size of a training step (learning rate) is ${size}.`;
+}
+
 /** Format a number with separators of thousands. */
 export const counted = (count: number): string => count.toLocaleString('en');
 

@@ -57,6 +57,12 @@ export function metricBy(criterion: string, kind: string): Metric {
   };
 }
 
+/** Return whether a change is a gain or a loss. A change that is written as zero is neither. */
+export function toneOf(metric: Metric, change: number): 'gain' | 'loss' | undefined {
+  if (metric.change(Math.abs(change)) === metric.change(0)) return undefined;
+  return (metric.isLessBetter ? change < 0 : change > 0) ? 'gain' : 'loss';
+}
+
 /** Return what to show beside accuracy and loss: the run's criterion, or the mean recall if the accuracy hides it. */
 export function furtherCriterion({ best_by, kind }: RunView, score: Score | undefined): string | null {
   if (measureOf(best_by) !== null) return best_by;

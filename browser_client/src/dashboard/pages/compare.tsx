@@ -64,8 +64,9 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
           Not found {model.api === null ? 'in the opened files' : 'at this gateway'}: {missing.join(', ')}.
         </Banner>
       )}
+      {shown.length < 2 && <Suggestion shown={shown} />}
       {runs.length === 0 ? (
-        <p class="lead">Choose runs to compare.</p>
+        <p class="lead">Choose up to {MAX_RUNS} runs to compare.</p>
       ) : runs.every(({ playback }) => playback.isRead) ? (
         <Comparison names={available} runs={runs} />
       ) : (
@@ -74,6 +75,21 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
         </p>
       )}
     </>
+  );
+}
+
+/** A link that fills the comparison up to two runs, with the latest ones. */
+function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null {
+  const others = useModel().comparable.filter((name) => !shown.includes(name));
+  const added = others.slice(shown.length - 2);
+  const runs = [...shown, ...added];
+  if (runs.length < 2) return null;
+  return (
+    <p>
+      <Link to={{ view: 'compare', runs }} class="button quiet">
+        Compare {shown.length === 0 ? 'the last two runs:' : 'with'} {added.join(' and ')}
+      </Link>
+    </p>
   );
 }
 
@@ -233,7 +249,7 @@ function Results({ names, runs }: Compared): JSX.Element {
   ];
   return (
     <Card title="Results" id="results">
-      <ByRun label="Results" first="" names={names} rows={rows} />
+      <ByRun label="Results" first="Result" names={names} rows={rows} />
     </Card>
   );
 }

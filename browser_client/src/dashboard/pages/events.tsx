@@ -10,7 +10,7 @@ import { useModel, useRunName, useSections } from '../context';
 import { byteSize, clockTime, endReason, exactTime, quantity, shortList } from '../format';
 import { scoreText } from '../metric';
 import type { OpenRun } from '../model';
-import { Card, ExternalText, Heading, Link } from '../parts/elements';
+import { Banner, Card, ExternalText, Heading, Link } from '../parts/elements';
 import { LongList } from '../parts/tables';
 import { hrefOf } from '../route';
 
@@ -40,6 +40,11 @@ export function EventsPage(props: { run: OpenRun; filter: string; sequence: numb
   return (
     <>
       <Heading title="Events" />
+      {sequence !== null && opened === null && (
+        <Banner role="alert">
+          This run has no event number {sequence}. The number may belong to another run. Choose an event from the list.
+        </Banner>
+      )}
       <div class="columns">
         <Card title="Events" aside={<span class="soft">{quantity(matching.length, 'events')}</span>}>
           <div class="tools">

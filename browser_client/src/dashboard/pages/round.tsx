@@ -18,7 +18,7 @@ import { processedLabel } from '../../runs/settings_table';
 import { formatSeconds } from '../../runs/durations';
 import { computationStart, explainRound, secondsBetween, secondsByStage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
-import { ageOf, megabytes, quantity, stateOf, toSignificant } from '../format';
+import { ageOf, learningRateText, megabytes, quantity, stateOf, toSignificant } from '../format';
 import { errorText, furtherCriterion, metricBy, metricOf, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { ClassMeasures } from '../parts/class_measures';
@@ -107,12 +107,14 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           <>
             <Figure
               value={round.privacy === null ? '–' : epsilonText(round.privacy.epsilon)}
-              label={`ε after this round${view.simulated === null ? '' : ' (simulated)'}`}
+              label={`privacy spent (ε) after this round${view.simulated === null ? '' : ' (simulated)'}`}
             />
-            <Figure value={round.clip_norm === null ? '–' : toSignificant(round.clip_norm)} label="clip norm" />
+            <Figure
+              value={round.clip_norm === null ? '–' : toSignificant(round.clip_norm)}
+              label="size limit of an update (clip norm)"
+            />
           </>
         )}
-        <Figure value={round.learning_rate === null ? '–' : toSignificant(round.learning_rate)} label="learning rate" />
       </dl>
       <div class="columns">
         {sections > 1 && <Explanation run={run} round={round} />}
@@ -120,6 +122,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           <Card title="Updates">
             <Quorum run={run} round={round} />
             <UserGrid run={run} round={round} />
+            {round.learning_rate !== null && <p class="lead">{learningRateText(round.learning_rate)}</p>}
             {cost !== undefined && (
               <p class="lead" id="cost">
                 Cost: {megabytes(cost.bytes_up)} MB up, {megabytes(cost.bytes_down)} MB down, and{' '}

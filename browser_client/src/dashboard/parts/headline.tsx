@@ -9,7 +9,7 @@ import { measuresOwn, ownAccuracyByRound, type RunView } from '../../runs/run_vi
 import { usualSeconds } from '../../runs/timing';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { counted, NONE, quantity, roundName, roundsText } from '../format';
-import { errorText, type Metric, metricBy, metricOf, thingsOf } from '../metric';
+import { errorText, type Metric, metricBy, metricOf, thingsOf, toneOf } from '../metric';
 import { Figure } from './elements';
 
 export function Headline({ view, details }: { view: RunView; details: ClassResults | null }): JSX.Element {
@@ -129,13 +129,12 @@ export function Change(props: {
 }): JSX.Element {
   const { metric, label, value = null, before = null } = props;
   const change = value === null || before === null ? null : value - before;
-  const isGain = change !== null && (metric.isLessBetter ? change <= 0 : change >= 0);
   return (
     <Figure
       value={
         <>
           {metric.text(value)}{' '}
-          {change !== null && <small data-tone={isGain ? 'gain' : 'loss'}>{metric.change(change)}</small>}
+          {change !== null && <small data-tone={toneOf(metric, change)}>{metric.change(change)}</small>}
         </>
       }
       label={label}

@@ -59,7 +59,7 @@ export function Scrubber({ playback }: { playback: Playback }): JSX.Element | nu
     if (share < 0 || position < entries.length) seek(playback.positionAfter(share * (last - first)));
   };
   return (
-    <div class="scrubber" role="group" aria-label="Time machine" data-live={isLive}>
+    <section class="scrubber" aria-label="Time machine" data-live={isLive}>
       <button type="button" class="icon" aria-label={playing ? 'Pause' : 'Play'} onClick={play}>
         {playing ? '❚❚' : '▶'}
       </button>
@@ -112,6 +112,6 @@ export function Scrubber({ playback }: { playback: Playback }): JSX.Element | nu
       <button type="button" class="live" aria-pressed={isLive} onClick={() => seek(null)}>
         {isLive && playback.view.finished_at === null ? 'Live' : 'Latest'}
       </button>
-    </div>
+    </section>
   );
 }
