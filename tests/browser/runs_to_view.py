@@ -52,7 +52,7 @@ def a_run(
                 stream.add(rejected, after_s=0.1)
             metrics = UpdateMetrics(
                 predictions=(0, 0), examples=2, mismatched_images=2, trained_images=14,
-                losses=(2.0, 1.0, 0.5), predict_s=0.05, train_s=0.1,
+                losses=(2.0, 1.0) if waits else (2.0, 1.0, 0.5), predict_s=0.05, train_s=0.1,
             )  # fmt: skip
             update = submitted(user(index), round=number, base=parent)
             changes = {"client": client, "engine": "onnxruntime-web 1.31.1 wasm, 1 thread", "metrics": metrics}

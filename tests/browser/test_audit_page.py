@@ -16,7 +16,7 @@ from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.schemas.tokens import new_token
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import TOKEN, whole_system
-from tests.browser.test_dashboard import AXE, problems_of
+from tests.browser.test_dashboard import AXE, FITS, problems_of
 from tests.small_data import few_held_out
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
@@ -42,6 +42,7 @@ async def test_the_dashboard_shows_the_image_in_the_update_of_a_tab(
         await system.events_until("leak", RunFinished)
 
         await page.evaluate("location.hash = '#/runs/leak/rounds/1/users/user-001'")
+        assert await page.locator(".example .label").evaluate(FITS, "bookshop, bookstore, bookstall")
         await page.locator("#audit-link a").click()
         await expect(page.locator("#verdict")).to_contain_text("rebuilt 1 of the user's 1 image from the plain update")
         await expect(page.locator("#pictures th")).to_have_count(4)

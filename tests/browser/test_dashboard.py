@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +26,14 @@ DROP = """bytes => {
     const drop = new DragEvent('drop', { bubbles: true, cancelable: true, dataTransfer });
     document.querySelector('main').dispatchEvent(drop);
 }"""
+RECORD_SHIFTS = """() => {
+    window.shifted = [];
+    const record = ({ node }) => node?.parentElement?.closest('.overview') && shifted.push(node.textContent);
+    new PerformanceObserver((list) => list.getEntries().flatMap(({ sources }) => sources).forEach(record))
+        .observe({ type: 'layout-shift' });
+}"""
+"""Collect the texts of the figures and charts of a run that move after they were drawn."""
+FITS = "(element, text) => { element.textContent = text; return element.scrollWidth <= element.clientWidth }"
 VIEWS = ("", f"runs/{RUN}", f"runs/{RUN}/rounds/{SLOW}", f"runs/{RUN}/rounds/{SLOW}/users/{REFUSED}")
 MORE_VIEWS = (f"runs/{RUN}/events/5", f"runs/{RUN}/settings", f"compare/{RUN}/other", "nowhere")
 ALL_READ = re.compile(r"^(\d+) / \1$")
@@ -59,6 +67,9 @@ async def test_why_a_round_was_slow_is_found_in_three_clicks(page: Page) -> None
     await expect(story).to_contain_text(f"The last update was the one for {SLOWEST}")
     await page.locator("#users .fall").first.click()
     await expect(page.locator("h1")).to_have_text(SLOWEST)
+    # This user has trained for only two steps, which make no curve.
+    await expect(page.get_by_role("region", name="Events")).to_be_visible()
+    await expect(page.locator(".chart")).to_have_count(0)
 
 
 async def test_a_rejected_update_and_its_reason_are_found_by_clicks(page: Page) -> None:
@@ -71,6 +82,7 @@ async def test_a_rejected_update_and_its_reason_are_found_by_clicks(page: Page) 
     await expect(row).to_contain_text("a later update was accepted")
     await row.get_by_role("link").click()
     await expect(page.locator("#why")).to_contain_text("nonfinite")
+    await expect(page.locator(".chart figcaption")).to_have_text("Loss by step")
 
 
 async def test_an_event_links_to_its_cause_and_to_the_run_at_that_time(page: Page) -> None:
@@ -94,19 +106,46 @@ async def test_a_keyboard_opens_an_event_and_returns_to_its_place_in_the_list(pa
     await expect(page.locator("#event h2")).to_be_focused()
     await page.get_by_role("link", name="Close", exact=True).press("Enter")
     await expect(events.nth(3)).to_be_focused()
+    await expect(page.get_by_role("alert")).to_have_count(0)
+    await go(page, f"runs/{RUN}/events/9999")
+    await expect(page.get_by_role("alert")).to_contain_text("This run has no event number 9999.")
 
 
 async def test_several_runs_are_added_to_a_comparison_without_moving_the_focus(page: Page) -> None:
+    await go(page, "compare")
+    await page.get_by_role("link", name=f"Compare the last two runs: {RUN} and other").click()
+    await expect(page.locator(".chosen")).to_have_count(2)
     await go(page, "compare")
     add = page.get_by_label("Add a run")
     await add.focus()
     await add.select_option(RUN)
     await expect(page.locator(".chosen")).to_have_count(1)
     await expect(add).to_be_focused()
+    await expect(page.get_by_role("link", name="Compare with other")).to_be_visible()
 
 
-async def test_the_header_does_not_cover_an_opened_event_on_a_phone(page: Page) -> None:
-    await page.set_viewport_size({"width": 360, "height": 700})
+async def test_nothing_jumps_or_is_covered_on_a_phone(page: Page) -> None:
+    await page.set_viewport_size({"width": 360, "height": 740})
+    await expect(page.locator("#by-class")).to_be_visible()
+    await page.evaluate(RECORD_SHIFTS)
+    await go(page, f"runs/{RUN}")
+    await expect(page.locator("#user-results")).to_be_visible()
+    assert await page.evaluate("window.shifted") == []
+    tops = await page.locator(".figure").evaluate_all("all => all.map(each => each.getBoundingClientRect().top)")
+    curve, slider = (
+        await page.locator("#curves canvas").first.bounding_box(),
+        await page.locator(".scrubber").bounding_box(),
+    )
+    assert curve is not None
+    assert slider is not None
+    assert [top < curve["y"] for top in tops] == [True] * 2 + [False] * 4
+    assert curve["y"] + curve["height"] <= slider["y"]
+    await expect(page.locator("#rounds .scroll")).to_have_css("background-image", re.compile("gradient"))
+    heights = await page.locator("#confusion h2, #clients h2").evaluate_all("all => all.map(h2 => h2.offsetHeight)")
+    assert heights[0] == heights[1], "a heading beside buttons has one line"
+    await go(page, f"runs/{RUN}/rounds/1")
+    assert await page.locator(".seconds").first.evaluate(FITS, "59 min 59 s")
+    # The header must not cover an opened event.
     await go(page, f"runs/{RUN}/events/9")
     await expect(page.locator("#event h2")).to_be_focused()
     covers = """title => {
@@ -283,7 +322,7 @@ async def test_a_simulation_that_stopped_early_has_the_figures_of_its_report(
     await expect(page.locator(".figure", has_text="rounds completed").locator("dd")).to_have_text(
         str(len(report.rounds))
     )
-    await expect(page.locator("#rounds tbody tr")).to_have_count(len(report.rounds))
+    await expect(page.locator("#rounds tbody tr")).to_have_count(min(10, len(report.rounds)))
     await expect(page.locator("#cost")).to_contain_text(f"{report.cost.megabytes_up:.3g} MB up")
     await expect(page.locator("#curves figcaption").first).to_have_text("F1 of shirt on held-out images by round")
     await page.get_by_label("Metric").select_option("auc")
@@ -304,28 +343,35 @@ async def low_controls(page: Page) -> list[str]:
     return list(low)
 
 
-async def problems_of(page: Page) -> list[str]:
-    """Return the serious and critical accessibility problems that axe finds, one per line."""
+async def problems_of(page: Page, also: Sequence[str] = ("region", "empty-table-header")) -> list[str]:
+    """Return the accessibility problems that axe finds: serious and critical ones, and those of the rules ``also``."""
     problems = await page.evaluate(
-        """async () => {
+        """async (also) => {
             const { violations } = await axe.run(document, { resultTypes: ['violations'] });
             return violations
-                .filter(({ impact }) => ['serious', 'critical'].includes(impact))
+                .filter(({ id, impact }) => ['serious', 'critical'].includes(impact) || also.includes(id))
                 .flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.target} ${node.failureSummary}`));
-        }"""
+        }""",
+        list(also),
     )
     return list(problems)
 
 
-async def test_all_rounds_of_a_long_run_can_be_shown(chromium: Browser, viewer: Path) -> None:
+async def test_the_rounds_of_a_long_run_have_pages(chromium: Browser, viewer: Path) -> None:
     page = await chromium.new_page()
     await page.goto(viewer.as_uri())
-    await page.evaluate(DROP, list(recording_of(*a_run(users=1, rounds=205))))
-    rows = page.locator("#rounds tbody tr")
-    await expect(rows).to_have_count(200)
-    await page.get_by_role("button", name="Show all 205 rounds").click()
-    await expect(rows.last).to_contain_text("Round 1")
-    await expect(rows).to_have_count(205)
+    await page.evaluate(DROP, list(recording_of(*a_run(users=1, rounds=25))))
+    links = page.locator("#rounds a")
+    await expect(links).to_have_text([f"Round {number}" for number in range(25, 15, -1)])
+    await expect(page.get_by_role("button", name="Previous page")).to_be_disabled()
+    await page.get_by_role("button", name="Next page").press("Enter")
+    await expect(links.first).to_have_text("Round 15")
+    await page.get_by_label("Page", exact=True).select_option(label="5 to 1")
+    await expect(links).to_have_text([f"Round {number}" for number in range(5, 0, -1)])
+    await expect(page.get_by_role("button", name="Next page")).to_be_disabled()
+    # In the middle of the run, the chosen page does not exist yet.
+    await page.get_by_label("Time of the run").click()
+    await expect(links.last).to_have_text("Round 1")
     await page.close()
 
 

@@ -95,7 +95,8 @@ async def best_class(page: Page, file: FilePayload) -> str:
 
 async def check_accessibility(page: Page) -> None:
     await page.evaluate(f"document.documentElement.lang = 'en'; {AXE.read_text()}")
-    assert await problems_of(page) == []
+    # Landmarks belong to the page around the element.
+    assert await problems_of(page, also=()) == []
 
 
 @pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])

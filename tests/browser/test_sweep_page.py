@@ -86,6 +86,8 @@ async def test_an_open_page_gets_the_last_state_and_says_how_to_see_the_results_
     await expect(page.locator("#results")).to_contain_text("2: not finished")
     await expect(page.locator("#results thead")).to_contain_text("Users' accuracy (%)")
     await expect(page.locator("#results td").first).to_have_text("80.0\u00a0±\u00a00.0")
+    await page.set_viewport_size({"width": 360, "height": 740})
+    assert await page.locator("#results tbody tr").evaluate("row => row.offsetHeight") < 60, "the seeds have one line"
     await expect(page.locator("#ended code")).to_have_text(f"fedbus report '{folder}'/runs/{RUN}.jsonl.gz")
     await page.get_by_role("button", name="Open the run with seed 1").click()
     await expect(page.get_by_role("alert")).to_contain_text("fedbus sweep has ended")

@@ -6,6 +6,7 @@ import {
   clockTime,
   currentTask,
   exactTime,
+  learningRateText,
   percent,
   quantity,
   runTime,
@@ -15,7 +16,7 @@ import {
   toSignificant,
   userCells,
 } from '../../src/dashboard/format';
-import { aligned, tickTime } from '../../src/dashboard/parts/charts';
+import { aligned, lastRoundOfAxis, tickTime } from '../../src/dashboard/parts/charts';
 import { countsOf, gridFor } from '../../src/dashboard/parts/user_grid';
 import { foldProgress, newRunView, type RunClient, type RunView } from '../../src/runs/run_view';
 import { differences, flatten, processedLabel, type RunStart, settingsOf } from '../../src/runs/settings_table';
@@ -107,6 +108,16 @@ test('curves share their x values, and have gaps where they have no point', () =
     [1, null, 3, null],
     [null, 5, null, null],
   ]);
+});
+
+test('the axis of a run grows by ten rounds at a time, up to all its rounds', () => {
+  expect([0, 9, 10, 13, 299, 300].map((done) => lastRoundOfAxis(done, 300))).toEqual([10, 10, 20, 20, 300, 300]);
+  expect([lastRoundOfAxis(1, 4), lastRoundOfAxis(0, 0)]).toEqual([4, 1]);
+});
+
+test('a learning rate has no exponent', () => {
+  expect(learningRateText(0.000001)).toBe('The size of a training step (learning rate) is 0.000001.');
+  expect(learningRateText(3.43e-7)).toContain('is almost zero: below 0.000001.');
 });
 
 test('settings are compared by their dotted names', () => {

@@ -34,19 +34,19 @@ import { errorText, furtherCriterion, metricBy, metricOf, thingsOf } from '../me
 import type { OpenRun } from '../model';
 import { Curves } from '../parts/charts';
 import { Classes, Confusion } from '../parts/classes';
-import { Banner, Bar, Card, Chip, ExternalText, Heading, Link } from '../parts/elements';
+import { Banner, Bar, Card, Chip, ExternalText, Heading, Link, ReservedCards } from '../parts/elements';
 import { Headline } from '../parts/headline';
 import { ManageRun } from '../parts/manage_run';
 import { epsilonText, MaskedChip, Privacy } from '../parts/privacy';
-import { Table, useFirstRows } from '../parts/tables';
+import { Table, useFirstRows, usePage } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import { UserResults } from '../parts/user_results';
 import { EventList } from './events';
 
 /** Number of events on the card “Latest events”. */
 const LATEST_EVENTS = 8;
-/** Number of rounds to show at first, the latest ones. */
-const MAX_ROUNDS = 200;
+/** Number of rounds on a page of their table. A keyboard has to pass the link of each. */
+const ROUNDS_PER_PAGE = 10;
 
 export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
@@ -60,15 +60,18 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
     <>
       <RunHeading run={run} />
       <Ended view={view} />
-      <Headline view={view} details={details} />
-      {view.protection !== null && <Privacy view={view} protection={view.protection} />}
-      <div class="columns wide-first">
-        {sections > 1 && <Curves view={view} />}
-        {sections > 2 && <CurrentRound run={run} round={round} />}
+      <div class="overview">
+        <Headline view={view} details={details} />
+        {view.protection !== null && <Privacy view={view} protection={view.protection} />}
+        <div class="columns wide-first">
+          {sections > 1 && <Curves view={view} />}
+          {sections > 2 && <CurrentRound run={run} round={round} />}
+        </div>
       </div>
       {sections > 3 && (
         <>
           <Rounds view={view} />
+          {isCompared && details === null && isLoading && <ReservedCards />}
           <div class="columns">
             {details !== null && (isCompared || view.status === 'completed') && metricOf(view.kind).hasClasses && (
               <Classes run={run} details={details} />
@@ -239,7 +242,7 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const rounds = [...view.rounds.values()]
     .filter(({ round }) => round <= roundsNeeded(view))
     .sort((a, b) => b.round - a.round);
-  const [shown, more] = useFirstRows(rounds, MAX_ROUNDS, 'rounds');
+  const [shown, pager] = usePage(rounds, ROUNDS_PER_PAGE, (first, last) => `${first.round} to ${last.round}`);
   if (rounds.length === 0) return null;
   const longest = Math.max(...rounds.map((round) => roundSeconds(round) ?? 0));
   const best = bestRound(view);
@@ -257,7 +260,16 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
       text: `Own ${things}`,
       title: `Accuracy on the users' own ${things}. The next round measures it.`,
     },
-    hasClasses ? { text: `Held-out ${things}`, title: `Accuracy on held-out ${things}` } : capital(metric.name),
+    hasClasses
+      ? {
+          text: (
+            <>
+              <span>Held-out</span> {things}
+            </>
+          ),
+          title: `Accuracy on held-out ${things}`,
+        }
+      : capital(metric.name),
     !hasClasses && { text: 'Mean error', title: 'Mean absolute error on held-out examples, in the unit of the label' },
     hasBackdoor && {
       text: 'Backdoor',
@@ -310,11 +322,10 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
     );
   };
   return (
-    <Card title="Rounds" id="rounds">
-      <Table label="Rounds" isTall class="rounds" head={head}>
+    <Card title="Rounds" id="rounds" aside={pager}>
+      <Table label="Rounds" class="rounds" head={head}>
         {shown.map(row)}
       </Table>
-      {more}
       <TotalCost view={view} />
     </Card>
   );

@@ -9,7 +9,7 @@ import type { RunLine } from '../../schemas/generated/gateway';
 import { DEFAULT_CRITERION, NEXT_TOKEN } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { capital, counted, quantity, roundName, shortList } from '../format';
-import { metricBy, metricOf, sharedName } from '../metric';
+import { metricBy, metricOf, sharedName, toneOf } from '../metric';
 import { isMissing } from '../model';
 import { Bar, Card, Chip, ExternalText, FileButton, Heading, Link } from '../parts/elements';
 import { MaskedChip } from '../parts/privacy';
@@ -144,7 +144,7 @@ function Line(props: {
           <>
             {!metric.hasClasses && accuracy !== null && `${metric.name} `}
             {metric.text(accuracy)}{' '}
-            {gain !== null && <small data-tone={gain >= 0 ? 'gain' : 'loss'}>{metric.change(gain)}</small>}
+            {gain !== null && <small data-tone={toneOf(metric, gain)}>{metric.change(gain)}</small>}
           </>
         )}
         {best !== null && best !== models && (

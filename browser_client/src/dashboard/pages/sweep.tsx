@@ -97,7 +97,7 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
   const head = [
     ...(hasTraining ? ['training'] : dimensions).map((text) => ({ text, class: 'names-rows' })),
     ...sweep.headings.map(capital),
-    'Seeds',
+    { text: 'Seeds', class: 'seeds' },
   ];
   const row = ({ name, labels, cells, runs, rounds, is_central }: SweepEntry): JSX.Element => (
     <tr key={name}>
@@ -109,7 +109,7 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
       {cells.map((cell, at) => (
         <td key={at}>{cell.replace(' ± ', '\u00a0±\u00a0')}</td>
       ))}
-      <td>
+      <td class="seeds">
         {runs.map((run) => (
           <Fragment key={run.seed}>
             <Seed run={run} rounds={rounds} isOver={hasEnded || sweep.is_over} />{' '}

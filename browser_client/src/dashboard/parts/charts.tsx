@@ -3,9 +3,9 @@
  * has at most 200 rows.
  */
 import type { JSX } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
-import { measuresOwn, roundsNeeded, type RunView } from '../../runs/run_view';
+import { measuresOwn, roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
 import { duration, formatSeconds } from '../../runs/durations';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
@@ -62,9 +62,10 @@ export function LineChart(props: Props): JSX.Element {
   // A change of the colour scheme draws the chart again, which needs the data of that time.
   const latest = useRef(data);
   latest.current = data;
-  // Create the chart once for each set of curves. New data only updates it.
+  // Create the chart once for each set of curves. New data only updates it. Create it before the browser paints,
+  // because the height of its legend would move everything below it.
   const shape = JSON.stringify([title, curves.map(({ name, colour, dashed }) => [name, colour, dashed])]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const element = container.current!;
     const scheme = matchMedia('(prefers-color-scheme: dark)');
     const draw = (): void => {
@@ -87,7 +88,7 @@ export function LineChart(props: Props): JSX.Element {
   return (
     <figure class="chart">
       <figcaption>{title}</figcaption>
-      <div ref={container} aria-hidden="true" style={{ minHeight: `${HEIGHT + 26}px` }} />
+      <div ref={container} aria-hidden="true" />
       <div class="unseen">
         <table>
           <caption>{title}</caption>
@@ -199,12 +200,19 @@ function yRange(low: number | null, high: number | null): [number, number] {
   return [Math.max(0, low - margin), high + margin];
 }
 
+/** Number of rounds by which the x axis of a run grows at a time. */
+const AXIS_GROWTH = 10;
+
+/** Return the end of a run's x axis. It grows with the completed rounds, up to all rounds of the run. */
+export const lastRoundOfAxis = (done: number, needed: number): number =>
+  Math.max(1, Math.min(needed, AXIS_GROWTH * (Math.floor(done / AXIS_GROWTH) + 1)));
+
 /** The curves of a run's loss and of a chosen criterion, by round or by time. */
 export function Curves({ view }: { view: RunView }): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
   const [criterion, choice] = useCriterion([view]);
   const metric = metricBy(criterion, view.kind);
-  const end = axis === 'round' ? Math.max(1, roundsNeeded(view)) : undefined;
+  const end = axis === 'round' ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
   const chart = (
     name: string,
     colour: string,

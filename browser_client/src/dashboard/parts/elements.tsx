@@ -75,6 +75,14 @@ export function Card(props: {
   );
 }
 
+/** Keep the space of two cards whose data are loading, so that the cards below them do not jump. */
+export const ReservedCards = (): JSX.Element => (
+  <div class="columns reserved" aria-hidden="true">
+    <div class="card" />
+    <div class="card" />
+  </div>
+);
+
 /** The heading of the current view, with links to the views above it. */
 export function Heading({ title, children }: { title: ComponentChildren; children?: ComponentChildren }): JSX.Element {
   const above = viewsAbove(useModel().route, useRunName());

@@ -1,4 +1,4 @@
-/** Tables and lists, and two ways to shorten long ones, which browsers draw slowly. */
+/** Tables and lists, and three ways to shorten long ones, which browsers draw slowly. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { counted } from '../format';
@@ -72,6 +72,43 @@ export function useFirstRows<T>(
     </button>
   );
   return [all ? rows : rows.slice(0, most), button];
+}
+
+/**
+ * Return one page of `size` rows, and the controls that turn the pages. A short table has no controls.
+ * `nameOf` names a page by its first and last row: "98 to 89".
+ */
+export function usePage<T>(
+  rows: readonly T[],
+  size: number,
+  nameOf: (first: T, last: T) => string,
+): readonly [readonly T[], JSX.Element | null] {
+  const [chosen, setChosen] = useState(0);
+  if (rows.length <= size) return [rows, null];
+  const pages = Array.from({ length: Math.ceil(rows.length / size) }, (_, at) =>
+    rows.slice(at * size, (at + 1) * size),
+  );
+  // The time machine can remove the rows of the chosen page.
+  const page = Math.min(chosen, pages.length - 1);
+  const turn = (label: string, arrow: string, to: number): JSX.Element => (
+    <button type="button" class="icon" aria-label={label} disabled={!(to in pages)} onClick={() => setChosen(to)}>
+      {arrow}
+    </button>
+  );
+  const controls = (
+    <div class="tools">
+      {turn('Previous page', '‹', page - 1)}
+      <select aria-label="Page" value={page} onChange={(event) => setChosen(Number(event.currentTarget.value))}>
+        {pages.map((each, at) => (
+          <option key={at} value={at}>
+            {nameOf(each[0]!, each.at(-1)!)}
+          </option>
+        ))}
+      </select>
+      {turn('Next page', '›', page + 1)}
+    </div>
+  );
+  return [pages[page]!, controls];
 }
 
 interface LongListProps {

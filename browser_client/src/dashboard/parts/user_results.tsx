@@ -6,11 +6,12 @@ import type { ClassResults } from '../../runs/details';
 import type { RunView } from '../../runs/run_view';
 import { needsMeasurement, summaryOf, userResults } from '../../runs/user_results';
 import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/generated/results';
-import { useLoaded, useRunName } from '../context';
+import { type Loadable, useLoaded, useRunName } from '../context';
 import { counted, percent, quantity, signedPoints } from '../format';
+import { metricOf } from '../metric';
 import type { OpenRun } from '../model';
 import { AccuracyRow, GotBetter } from './classes';
-import { Card, ExternalText, Link } from './elements';
+import { Card, ExternalText, Link, ReservedCards } from './elements';
 import { Table } from './tables';
 
 const MEASURED_ON: Readonly<Record<UserSummary['measured_on'], string>> = {
@@ -36,13 +37,13 @@ interface Props {
  * Return the summary of the users' accuracies. A report can contain one that fedbus measured at the end of the run.
  * Otherwise it is computed from the events, and the previous summary stays until the new one is ready.
  */
-function useSummary({ run, details, isLoading }: Props): UserSummary | null {
+function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSummary>, 'problem'> {
   const { playback } = run;
   const measured = playback.isLive ? run.measured : undefined;
   const evaluated = details && measured === undefined ? playback.latest('model.evaluated') : null;
   const key = useRef<string | null>(null);
   if (!isLoading) key.current = evaluated && String(evaluated.sequence);
-  const { value } = useLoaded(
+  const computed = useLoaded(
     key.current,
     async () => {
       const results = await userResults(playback.entries.slice(0, playback.position), details, () => sleep(0));
@@ -50,13 +51,16 @@ function useSummary({ run, details, isLoading }: Props): UserSummary | null {
     },
     true,
   );
-  return measured ?? value;
+  return { value: measured ?? computed.value, isLoading: isLoading || computed.isLoading };
 }
 
 export function UserResults(props: Props): JSX.Element | null {
   const { run } = props;
-  const summary = useSummary(props);
-  if (summary === null) return needsMeasurement(run.playback.entries) ? <NotMeasured /> : null;
+  const { value: summary, isLoading } = useSummary(props);
+  if (summary === null) {
+    if (needsMeasurement(run.playback.entries)) return <NotMeasured />;
+    return isLoading && metricOf(run.playback.view.kind).hasClasses ? <ReservedCards /> : null;
+  }
   return (
     <div class="columns">
       <Distributions summary={summary} />
