@@ -61,7 +61,8 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
       <Screen step="deleting" title="Deleting everything…">
         <p>This takes some seconds. Leave the laptop on until this page lists what it has deleted.</p>
         <p class="soft">
-          If nothing happens for a minute, look at the window in which <code>fedbus lesson</code> runs.
+          If you have stopped <code>fedbus lesson</code> yourself, no list follows. If nothing happens for a minute,
+          look at its window.
         </p>
       </Screen>
     );

@@ -89,7 +89,7 @@ function Curve({ view, since }: Lesson): JSX.Element {
         ))}
         {marks.map(({ kind, round }, row) => {
           // A round leads from the model before it to its own.
-          const [at, top] = [`${x(round - 1)}%`, `${row - marks.length}em`];
+          const [at, top] = [`${x(round - 1)}%`, `${row - marks.length - 0.3}em`];
           return (
             <g key={kind} data-mark={kind}>
               <line x1={at} x2={at} y1={top} y2="100%" />
