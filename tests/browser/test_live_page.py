@@ -222,7 +222,7 @@ async def test_a_users_own_images_are_trained_on_and_never_leave_the_browser(
         cards = page.get_by_role("list", name="Classes").locator("> li")
         await expect(cards).to_have_count(10)
         await expect(cards.first).to_be_in_viewport(ratio=1)
-        await page.get_by_label("Add photos of bag").set_input_files(files[0])  # type: ignore[arg-type]
+        await page.get_by_label("Add photos of bag", exact=True).set_input_files(files[0])  # type: ignore[arg-type]
         await expect(page.get_by_role("list", name="Your images of bag")).to_contain_text("%")
         assert await low_controls(page) == []
         await expect(page.locator("#train-own")).to_be_in_viewport(ratio=1)

@@ -10,6 +10,7 @@ from playwright.async_api import Browser, expect
 from fedbus.agents.tools.experiments import dashboard
 from fedbus.agents.tools.experiments.state_file import STATE, EntryState, RunState, SweepState
 from tests.browser.runs_to_view import a_run, recording_of
+from tests.browser.test_dashboard import low_controls
 from tests.builders import RUN
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -74,6 +75,8 @@ async def test_an_open_page_gets_the_last_state_and_says_how_to_see_the_results_
         await page.goto(url)
         progress = page.locator("#progress [role=status]")
         await expect(progress).to_have_text("1 of 2 runs done, about 4 s left")
+        await page.set_viewport_size({"width": 360, "height": 740})
+        assert await low_controls(page) == []
         await expect(page.get_by_role("link", name="Compare")).to_have_count(0)
         await page.get_by_role("button", name="Open the run with seed 0").click()
         await expect(page.get_by_role("heading", level=1)).to_contain_text(RUN)

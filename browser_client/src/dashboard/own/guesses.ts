@@ -9,7 +9,7 @@ import type { OpenRun } from '../model';
 export interface Guesses {
   /** The most probable classes of each example, or null until the model has predicted them. */
   readonly guesses: readonly (readonly Guess[])[] | null;
-  /** Why there are no predictions, or an empty text if there are some. */
+  /** The reason for missing predictions, or an empty text. */
   readonly status: string;
 }
 
