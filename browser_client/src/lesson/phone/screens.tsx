@@ -1,5 +1,6 @@
 /** What a pupil with a seat sees in each step of the lesson. */
 import type { JSX } from 'preact';
+import { useEffect } from 'preact/hooks';
 import { byteSize, capital, quantity } from '../../dashboard/format';
 import { MAX_PHOTOS, type PhoneView, STEPS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { Bars, PhotoButton, Picture } from '../bars';
@@ -14,6 +15,8 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
   const { view, problem, deleted } = phone;
   const isOver = deleted !== null;
   const isLoading = !isOver && phone.checked === null;
+  // News from the teacher appear at the top.
+  useEffect(() => void scrollTo(0, 0), [view?.step, view?.may_cheat, isOver]);
   return (
     <>
       <header>
@@ -153,10 +156,7 @@ function Progress({ phone, view }: Props): JSX.Element {
   const missing = view.things.filter((_, at) => phone.counts[at] === 0);
   if (missing.length > 0) {
     return (
-      <Hero
-        title="Join in with your photos"
-        text={`You need a photo of: ${missing.join(', ')}. Only things, no people.`}
-      />
+      <Hero title="Join in with your photos" text={`Take a photo of: ${missing.join(', ')}. Only things, no people.`} />
     );
   }
   const photos = quantity(phone.photos.length, 'photos');
@@ -214,7 +214,7 @@ function Cheat({ phone, view }: Props): JSX.Element {
     <section class="card secret" aria-label="Secret">
       <h2>{phone.isIgnored ? 'The class ignored you.' : 'You cheat now. Tell nobody!'}</h2>
       <p>
-        All your labels are swapped: your phone calls “<bdi>{things[0]}</bdi>” “<bdi>{things[1]}</bdi>”.
+        All your labels are swapped: for <bdi>{things[0]}</bdi>, your phone says <bdi>{things[1]}</bdi>.
         {isLoud && ` You shout ${loudness} times louder.`}
         {view.is_defended && !phone.isIgnored && ' The class defends itself now.'}
       </p>
@@ -238,10 +238,11 @@ function Summary({ view }: Props): JSX.Element {
         <b>0 photos</b>
       </p>
       <p>
-        <b>{quantity(view.sent, 'changes')}</b> to the model, {byteSize(view.update_bytes)} each
+        <b>{quantity(view.sent, 'changes')}</b> to the model
       </p>
       <p class="soft">
-        Your phone also told how many photos you took, how many the model got right, and if you cheated.
+        Each change has {byteSize(view.update_bytes)}. Your phone also told how many photos you took, how many the model
+        got right, and if you cheated.
       </p>
     </section>
   );

@@ -19,7 +19,8 @@ export function start(root: HTMLElement): void {
   const code = new URLSearchParams(location.hash.split('?')[1]).get('code') ?? '';
   const seat = keptSeat();
   if (seat !== null && (code === '' || code === seat.code)) return attend(root, seat);
-  forgetPhotos();
+  // A mistyped code must not cost a pupil with a seat the photos.
+  if (seat === null) forgetPhotos();
   if (code === '') ask(root, '', '');
   else void join(root, code);
 }
