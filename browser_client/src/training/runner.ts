@@ -10,6 +10,7 @@ import { Admission } from './admission';
 import { encodeUpdate, withState } from './encoding';
 import { messageOf } from './engine';
 import { EnginePool, Interrupted, type Job, type PoolOptions, yieldToEvents } from './engine_pool';
+import { Features } from './features';
 import { type Shard, type TaskType, taskTypeOf } from './kind';
 import { forwardBatch, parseManifest } from './manifest';
 import { bestGuesses, type OwnExamples, withoutExampleData } from './own_examples';
@@ -84,11 +85,12 @@ export class TaskRunner {
     const { spec, manifest, taskType, base, control, personal } = round;
     const terms = await this.#admission.admit(task, spec);
     const masking = terms && (await import('../privacy/masked_upload'));
-    // Load the user's examples in any case. Otherwise a gateway that withholds them would see who has own ones.
-    const usersShard = await this.objects.get(task.shard);
+    // Load the user's examples even if they are replaced. Otherwise a gateway that withholds them would see who has
+    // own ones. A bound task has only a stand-in, and is refused without own ones.
+    const usersShard = task.holder ? null : await this.objects.get(task.shard);
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
-    const shard = own === null ? taskType.decode(usersShard) : this.#shardOf(own, round);
+    const shard = own === null ? taskType.decode(usersShard!) : this.#shardOf(own, round);
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
     const trainedTask = own === null ? task : { ...task, labels: own.labels };
@@ -176,12 +178,19 @@ export class TaskRunner {
       const other = model && (await this.objects.get(model, round.spec.run));
       const weights = other ? readVector(other, base.length, 'the model') : base;
       const shard = bytes === null ? this.#shardOf(own!, round) : taskType.decode(bytes);
-      const outputs = await this.engines.use(round.job, this.#ownResults, async (engine, layers) => {
+      // These are the parts in which a task predicts, so it finds their features at once.
+      const atOnce = Math.min(taskType.predictBatchSize, forwardBatch(manifest));
+      const logits = await this.engines.use(round.job, this.#ownResults, async (engine, layers) => {
         await engine.begin(weights, round.spec.learning_rate);
-        const features = layers?.ofShard(shard, 0, shard.count) ?? engine.features(shard.inputs(), shard.count);
-        return engine.predict(await features, shard.count);
+        const features = new Features(engine, layers, shard, atOnce, yieldToEvents);
+        const all: Float32Array[] = [];
+        for (let at = 0; at < shard.count; at += atOnce) {
+          const count = Math.min(atOnce, shard.count - at);
+          const outputs = await engine.predict(await features.compute(at, at + count), count);
+          all.push(...logitsOf(outputs, count, manifest.model.classes.length));
+        }
+        return all;
       });
-      const logits = logitsOf(outputs, shard.count, manifest.model.classes.length);
       this.emit({ type: 'guessed', id, guesses: logits.map((each) => bestGuesses(each, top)) });
     } catch (error) {
       this.emit({ type: 'no.guess', reason: messageOf(error) });
@@ -190,8 +199,8 @@ export class TaskRunner {
 }
 
 /** Return the objects that only this task of its round needs. */
-function ownObjects({ shard, state }: Task): readonly Ref[] {
-  return state === null ? [shard] : [shard, state];
+function ownObjects({ shard, state, holder }: Task): readonly Ref[] {
+  return [holder ? null : shard, state].filter((ref) => ref !== null);
 }
 
 interface RoundInputs {
@@ -209,6 +218,8 @@ interface RoundInputs {
 /** Downloads the data that all tasks of a round share. */
 class Rounds {
   #latest: { readonly spec: string; readonly inputs: Promise<RoundInputs> } | null = null;
+  /** The round that was loaded last. The next one often has the same manifest, and may have the same model. */
+  #loaded: RoundInputs | null = null;
 
   constructor(
     private readonly objects: ObjectStore,
@@ -234,18 +245,25 @@ class Rounds {
     const { objects } = this;
     const spec = parseJson(await objects.get(ref), TaskSpec, 'spec');
     const openKind = taskTypeOf(spec);
-    const manifest = parseManifest(await objects.get(spec.artifacts));
+    const manifest =
+      this.#loaded?.spec.artifacts.sha256 === spec.artifacts.sha256
+        ? this.#loaded.manifest
+        : parseManifest(await objects.get(spec.artifacts));
+    const sameBase = this.#loaded?.spec.base_model.sha256 === spec.base_model.sha256 ? this.#loaded.base : null;
+    // Release another model before the download, because it can be large.
+    if (sameBase === null) this.#loaded = null;
     const job = { artifacts: spec.artifacts.sha256, manifest, batch: spec.batch_size ?? 1 + spec.augmentations };
     // Reject a model that cannot be trained here before downloading it.
     await this.engines.choose(job);
     objects.need('round', [spec.artifacts, spec.base_model, ...(spec.control === null ? [] : [spec.control])]);
-    const bytes = await objects.get(spec.base_model, spec.run);
+    const bytes = sameBase ?? (await objects.get(spec.base_model, spec.run));
     const base = new Float32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / 4);
     const control =
       spec.control === null
         ? null
         : readVector(await objects.get(spec.control), base.length, "the server's control variate");
     const personal = personalRanges(manifest.trainable, spec.personal);
-    return { spec, manifest, job, taskType: openKind(manifest.model), base, control, personal };
+    this.#loaded = { spec, manifest, job, taskType: openKind(manifest.model), base, control, personal };
+    return this.#loaded;
   }
 }

@@ -385,11 +385,14 @@ describe('the task runner', () => {
     setup.runner.trainOn({ ...own, run: 'b' });
     expect(await train('b')).toBe('refused');
     setup.runner.trainOn(own);
+    expect(setup.fetched).not.toContain(setup.task([1]).shard.sha256);
     await setup.runner.guess({ type: 'guess', id: 1, spec: spec('c'), shard: null, top: 1 });
     expect(setup.events.at(-1)).toMatchObject({ guesses: [[{ index: 0 }], [{ index: 0 }]] });
     expect([await train('c'), await train('d')]).toEqual([2, 2]);
     setup.runner.trainOn({ ...own, scale: 5 });
+    setup.fetched.length = 0;
     expect(await train('e')).toBe(10);
+    expect(setup.fetched).toEqual([spec('e').sha256]);
     expect(computed().slice(1)).toEqual(['features of 2']);
     setup.runner.trainOn(null);
     expect(await train('f')).toBe('refused');
