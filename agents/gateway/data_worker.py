@@ -134,6 +134,9 @@ def prepare(request: Request, report: Callable[[Report], None]) -> None:
     write_atomically(request.folder / SUMMARY_FILE, summary.model_dump_json().encode())
     if pretrained is None:
         _choose_model(prepared.folders[0], request, report)
+    elif not (request.folder / UNLABELLED).exists():
+        # Otherwise, the process that labels the held-out photos reports this.
+        report(Report(is_prepared=True))
 
 
 def _choose_model(dataset: Path, request: Request, report: Callable[[Report], None]) -> None:

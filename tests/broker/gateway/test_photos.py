@@ -30,13 +30,13 @@ def downloaded(model: PreTrainedModel, name: str, cache: Path) -> None:
     (folder / "snapshots" / "0" / "preprocessor_config.json").write_text(steps)
 
 
-def photos(count: int) -> bytes:
+def photos(count: int, folders: tuple[str, ...] = ("photos",)) -> bytes:
     archive = io.BytesIO()
     with zipfile.ZipFile(archive, "w") as opened:
         for number in range(count):
             image = io.BytesIO()
             picture(number).save(image, "PNG")
-            opened.writestr(f"photos/{number}.png", image.getvalue())
+            opened.writestr(f"{folders[number % len(folders)]}/{number}.png", image.getvalue())
     return archive.getvalue()
 
 
@@ -75,5 +75,8 @@ async def test_photos_without_labels_can_be_trained_on(
         assert (state["is_prepared"], state["model"], state["problem"]["option"]) == (True, None, "labeller")
         assert "OPENAI_API_KEY" in state["problem"]["message"]
         assert "where you start fedbus up" in state["problem"]["message"]
+        named = await upload(page, "named.zip", photos(10, ("pets/cat", "pets/dog")))
+        state = await prepared(page, named, model=DEFAULT_MODEL)
+        assert (state["is_prepared"], state["problem"], state["model"] is None) == (True, None, False)
         state = await prepared(page, path, model="no/such-model")
         assert (state["is_prepared"], state["problem"]["option"]) == (False, "model")
