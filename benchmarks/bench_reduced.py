@@ -111,7 +111,7 @@ def measure_tabs(artifacts: Path, others: list[Path]) -> None:
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder, tab(Path(folder)) as page:
         for batch in BATCHES:
             for path in versions:
-                _write_case(Path(folder) / f"{path.stem}-{batch}", manifest, artifacts, path, batch)
+                write_case(Path(folder) / f"{path.stem}-{batch}", manifest, artifacts, path, batch)
             # A new page ends the workers of the previous batch size, and frees their memory.
             page.reload()
             times = {(path.stem, tabs): (np.inf, np.inf) for path in versions for tabs in TABS}
@@ -147,7 +147,7 @@ def _cpu_s(page: Page) -> float:
     return float(sum(process["cpuTime"] for process in processes if process["type"] == "renderer"))
 
 
-def _write_case(folder: Path, manifest: ArtifactManifest, artifacts: Path, prefix: Path, batch: int) -> None:
+def write_case(folder: Path, manifest: ArtifactManifest, artifacts: Path, prefix: Path, batch: int) -> None:
     """Write the files with which the page of `benchmarks.steps` predicts `batch` random images and does not train."""
     folder.mkdir()
     paths = artifact_paths(manifest, artifacts) | {"prefix": prefix}

@@ -1,6 +1,7 @@
 /** Measure training steps of one engine of the browser client, or of another library behind the same interface. */
 import type { Manifest } from '../../../browser_client/src/schemas/generated/manifest';
-import { choose, engines } from '../../../browser_client/src/training/choice';
+import { engines } from '../../../browser_client/src/training/all_engines';
+import { choose } from '../../../browser_client/src/training/choice';
 import { type Engine, moduleName } from '../../../browser_client/src/training/engine';
 import { filesOf, offered, parseManifest } from '../../../browser_client/src/training/manifest';
 import type { PeerMaker } from './peer';
