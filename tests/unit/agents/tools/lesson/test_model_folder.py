@@ -1,0 +1,82 @@
+"""The folder of a lesson's model can be copied, and errors about it say what to do."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.tools.lesson.model_folder import artifacts_for, is_prepared, prepare
+from fedbus.artifacts.errors import ExportError, ManifestError
+from fedbus.artifacts.manifest import STEP, load_manifest
+
+
+def error_of_prepare(folder: Path, *, first: str = "pass", **variables: str) -> str:
+    """Return the error of a new process that runs the statement `first`, and then prepares the folder."""
+    program = f"""
+import sys, pathlib
+{first}
+from fedbus.agents.tools.lesson.model_folder import ExportError, prepare
+try:
+    prepare(pathlib.Path(sys.argv[1]), report=str)
+except ExportError as error:
+    print(error.message, error.hint)
+"""
+    command = [sys.executable, "-c", program, str(folder)]
+    return subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=True).stdout
+
+
+def test_without_torch_the_error_says_to_copy_a_folder(tmp_path: Path) -> None:
+    error = error_of_prepare(tmp_path, first="sys.modules['torch'] = None")
+    assert "needs the package torch" in error
+    assert "copy the folder" in error
+
+
+@pytest.mark.large
+def test_without_internet_the_error_says_to_copy_a_folder(tmp_path: Path) -> None:
+    error = error_of_prepare(tmp_path / "model", HF_HUB_OFFLINE="1", HF_HUB_CACHE=str(tmp_path / "hub"))
+    assert "cannot be downloaded" in error
+    assert "copy the folder" in error
+
+
+@pytest.mark.parametrize("name", [".", "letter.txt"])
+def test_other_content_is_not_overwritten(name: str, tmp_path: Path) -> None:
+    (tmp_path / "letter.txt").touch()
+    assert not is_prepared(tmp_path / name)
+    with pytest.raises(ExportError, match="something else"):
+        prepare(tmp_path / name, report=print)
+
+
+def test_the_artifacts_of_another_model_are_refused(tmp_path: Path) -> None:
+    (tmp_path / "2-things").symlink_to(DEFAULT_ARTIFACTS)
+    with pytest.raises(ManifestError, match="another model"):
+        artifacts_for(tmp_path, 2)
+
+
+@pytest.mark.large
+@pytest.mark.timeout(600)
+def test_a_prepared_folder_can_be_copied_and_repaired(tmp_path: Path) -> None:
+    home, stick = tmp_path / "home", tmp_path / "stick"
+    prepare(home, report=print)
+    shutil.copytree(home, stick, symlinks=True)
+    shutil.rmtree(home)
+    for things in range(2, 6):
+        folder = artifacts_for(stick, things)
+        manifest = load_manifest(folder)
+        assert [tensor.shape for tensor in manifest.trainable] == [(things, 1024)]
+        assert not np.fromfile(folder / "trainable.f32", np.float32).any()
+        assert sum(file.size for file in manifest.files_of(STEP).values()) < 12_000_000
+    (artifacts_for(stick, 3) / "prefix.onnx").write_bytes(b"cut off")
+    assert not is_prepared(stick)
+    with pytest.raises(ManifestError, match=r"no complete model.*prefix\.onnx"):
+        artifacts_for(stick, 3)
+    lines: list[str] = []
+    prepare(stick, report=lines.append)
+    assert lines[1:] == ["building the model for 3 things"]
+    assert is_prepared(stick)

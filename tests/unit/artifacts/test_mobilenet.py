@@ -1,0 +1,37 @@
+"""The layers of MobileNetV3 compute what its weights were trained for."""
+
+from __future__ import annotations
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+from benchmarks.scenario.photos import THINGS
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.sources.mobilenet import SIDE, MobileNetV3, load_mobilenet, load_weights
+
+IMAGENET_CLASSES = {
+    "food/vegetables/broccoli": 937,
+    "hobbies/music/string/violin": 889,
+    "animals/mammals/cats/tiger": 292,
+    "animals/mammals/equines/zebra": 340,
+    "sports/basketball": 430,
+}
+
+
+@pytest.mark.large
+@pytest.mark.skipif(not THINGS.exists(), reason="needs Debian's package tuxpaint-stamps-default")
+def test_the_pretrained_head_recognises_things_of_imagenet() -> None:
+    model, spec = MobileNetV3(load_weights()).eval(), load_mobilenet(["a", "b"]).describe(1).model_dump()
+    for name, expected in IMAGENET_CLASSES.items():
+        thing, photo = Image.open(THINGS / f"{name}.png").convert("RGBA"), Image.new("RGB", (SIDE, SIDE), "white")
+        thing.thumbnail((SIDE, SIDE))
+        photo.paste(thing, ((SIDE - thing.width) // 2, (SIDE - thing.height) // 2), thing)
+        pixels = (np.asarray(photo) / 255 - spec["mean"]) / spec["std"]
+        assert model(torch.tensor(pixels).float().permute(2, 0, 1)[None]).argmax() == expected, name
+
+
+def test_the_model_needs_class_names() -> None:
+    with pytest.raises(ExportError, match="does not name its own classes"):
+        load_mobilenet(None)
