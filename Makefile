@@ -82,7 +82,7 @@ site: setup-dev  ## Build the documentation as a site that needs no server: buil
 	@$(PY) docs/site/build.py
 
 screenshots: setup-dev  ## Take the screenshots of the documentation again, from a run with a fixed seed.
-	@$(PY) docs/take_pictures.py
+	@PYTHONPATH=. $(PY) docs/take_pictures.py $(ARGS)
 
 format: setup-dev  ## Format the sources.
 	@$(VENV)/bin/ruff check --fix .

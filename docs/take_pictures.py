@@ -1,7 +1,7 @@
 """Take the screenshots of README and docs from runs with a fixed seed: ``make screenshots``.
 
 This script starts fedbus in a temporary folder, opens the dashboard in Chromium, and writes each view to docs/pictures
-as a PNG with 256 colours. ``python docs/take_pictures.py NAME …`` takes only the screenshots with these names.
+as a PNG with 256 colours. ``make screenshots ARGS="NAME …"`` takes only the screenshots with these names.
 """
 
 from __future__ import annotations
@@ -33,10 +33,13 @@ from starlette.responses import HTMLResponse
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from benchmarks.rehearsal.steps import give_lesson
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW
+from fedbus.agents.tools.lesson.model_folder import default_folder
 from fedbus.agents.tools.system.chromium import find_chromium
+from fedbus.data.dataset import load_dataset
 
 FOLDER = Path(__file__).resolve().parent / "pictures"
 WIDTH, HEIGHT = 1200, 800
@@ -391,14 +394,34 @@ async def element() -> None:
         await browser.close()
 
 
+async def lesson() -> None:
+    """Take a screenshot of the projector of a lesson, whose phones photograph the bundled images."""
+    dataset = load_dataset(DEFAULT_USERS_DATA)
+
+    def camera(thing: str, count: int, phone: int) -> list[bytes]:
+        images, files = dataset.examples[dataset.labels == dataset.classes.index(thing)], []
+        for at in range(phone * count, (phone + 1) * count):
+            file, image = io.BytesIO(), Image.fromarray(255 - images[at % len(images), :, :, 0])
+            image.resize((224, 224), Image.Resampling.BICUBIC).save(file, "JPEG")
+            files.append(file.getvalue())
+        return files
+
+    async def on_screen(name: str, page: Page) -> None:
+        if name == "projector-5c-defended":
+            keep("lesson", await page.screenshot())
+
+    await give_lesson(default_folder(), ("sneaker", "bag"), camera, 12, on_screen)
+
+
 async def main(names: list[str]) -> None:
     """Take the screenshots with these names, or all."""
     for name in LEAKS:
         if not names or name in names:
             await leak(name)
-    if not names or "element" in names:
-        await element()
-    if names and {*LEAKS, "element"} >= set(names):
+    for take in (element, lesson):
+        if not names or take.__name__ in names:
+            await take()
+    if names and {*LEAKS, "element", "lesson"} >= set(names):
         return
     async with contextlib.AsyncExitStack() as stack:
         fedbus, address = await stack.enter_async_context(running())

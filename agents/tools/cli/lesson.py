@@ -40,7 +40,7 @@ def lesson(
     ] = None,
     opens: Annotated[bool, typer.Option("--open/--no-open", help="Open the teacher's page in the browser.")] = True,
 ) -> None:
-    """Let the phones of a class train one model. The teacher's page leads through the lesson."""
+    """Let the phones of a class train one model, with a guide for the projector."""
     folder = model or model_folder.default_folder()
     if not model_folder.is_prepared(folder):
         model_folder.prepare(folder, report=print_notice)
