@@ -104,9 +104,10 @@ function Curve({ view, since }: Lesson): JSX.Element {
   );
 }
 
-function Guesses({ view: { test_photos, rounds, things } }: Lesson): JSX.Element {
+function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.Element {
   const photos = test_photos.map((photo, at) => ({ ...photo, guess: rounds.at(-1)?.guesses[at] }));
-  const columns = photos.length <= 6 ? 3 : photos.length <= 20 ? 5 : photos.length <= 32 ? 8 : 10;
+  // The sizes of the changes take a part of the height.
+  const columns = Math.ceil(Math.sqrt(photos.length * (step === 'cheat' ? 2.4 : 1.25)));
   return (
     <div class="guesses">
       <ul
