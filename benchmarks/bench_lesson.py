@@ -31,6 +31,7 @@ from fedbus.agents.core.rounds.plan import quorum_of
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step
+from fedbus.agents.tools.lesson.classroom import QUORUM
 from fedbus.agents.tools.lesson.messages import FEWEST_THINGS, WANTED_PHOTOS, Cheating
 from fedbus.agents.tools.lesson.model_folder import artifacts_for, default_folder, prepare
 from fedbus.agents.tools.lesson.recipe import LOUDNESS, run_config, saboteurs_among
@@ -41,8 +42,6 @@ from fedbus.data.images.decoding import read_image
 
 Floats = NDArray[np.float32]
 TRAINING_PHONES, TEST_PHONES = range(30), range(30, 40)
-ANSWERING = 0.8
-"""Fraction of the phones whose updates a round gets. The saboteurs are always among them."""
 TIMED_PHOTOS, TIMED_MS = 10, 5_000
 _OBJECTS = {"all": slice(None), "first": slice(1), "others": slice(1, None)}
 
@@ -93,7 +92,8 @@ class Lesson:
         spec = TaskSpec(run="lesson", round=1, artifacts=stored, base_model=stored, **settings)
         strategy = create_strategy(config.strategy, config.strategy_settings)
         updates = strategy.new_accumulator(len(self._weights))
-        for number, features in enumerate(self._phones[: quorum_of(ANSWERING, phones)]):
+        # The saboteurs are always among the phones that answer in time.
+        for number, features in enumerate(self._phones[: quorum_of(QUORUM, phones)]):
             cheats = cheating if number < saboteurs_among(phones) else "none"
             engine.begin(self._weights, spec.learning_rate)
             trainer = LocalMethod(spec, self._weights, NO_VECTORS).trainer(engine)

@@ -117,18 +117,19 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
         await locked.evaluate(HIDE, True)
         await shown(school.teacher.get_by_text("1 asleep"))
         await school.train(1)
+        assert len(await changes(client)) == 1
         await locked.evaluate(HIDE, False)
         await wait_for(lambda: is_ready(client, 2))
         await school.train(2)
+        smaller, larger = await changes(client)
+        assert 0 < smaller < larger, "each phone trains on its own photos"
         # Some phones stop a page without telling it.
         debugger = await locked.context.new_cdp_session(locked)
         await debugger.send("Debugger.enable")
         await debugger.send("Debugger.pause")
         await school.train(3)
         await debugger.detach()
-        results = (await client.get("/lesson")).json()["rounds"]
-        assert [len(result["changes"]) for result in results] == [0, 1, 2, 1]
-        assert 0 < results[2]["changes"][0] < results[2]["changes"][1], "each phone trains on its own photos"
+        assert len(await changes(client)) == 1
         assert 0 < max(posted) < 200, "a phone posts only its reports"
         await check_refusals(client, awake)
 
@@ -142,6 +143,11 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
             assert await page.evaluate("localStorage.length + sessionStorage.length") == 0
         await school.close()
     assert list(tmp_path.glob("fedbus-tmp-lesson-*")) == []
+
+
+async def changes(client: httpx.AsyncClient) -> list[float]:
+    """Return the size of each update in the newest model."""
+    return (await client.get("/lesson")).json()["rounds"][-1]["changes"]
 
 
 async def is_ready(client: httpx.AsyncClient, phones: int) -> bool:

@@ -1,4 +1,4 @@
-"""The rules of a lesson: who has a seat, who trains, who cheats, and what projector and phones show.
+"""The rules of a lesson: seats, rounds, saboteurs, and the views of projector and phones.
 
 This module does no I/O. ``now`` is a time in seconds on a monotonic clock.
 """
@@ -42,7 +42,7 @@ ANIMALS = (
 SILENT_S = 2 * POLL_S
 """Seconds without a request after which a phone counts as away."""
 QUORUM = 0.8
-"""Fraction of the phones that a round waits for. Phones that have missed their previous round do not count."""
+"""Fraction of the phones that a round waits for."""
 _LEVELS: tuple[Cheating, ...] = get_args(Cheating)
 
 
@@ -60,7 +60,7 @@ class Phone:
         token: ID of its token.
         seen: time of its latest request.
         progress: how far it is in the round that has begun last.
-        has_missed: it did not send an update in the latest round in which it had a task.
+        is_stuck: a round has failed without its update, and it has sent none since. No round waits for it.
     """
 
     token: str
@@ -69,8 +69,9 @@ class Phone:
     report: PhoneReport = field(default_factory=lambda: PhoneReport(photos=(), is_loaded=False))
     progress: Literal["learning", "sent"] | None = None
     sent: int = 0
-    has_missed: bool = False
+    is_stuck: bool = False
     is_saboteur: bool = False
+    was_saboteur: bool = False
 
 
 @dataclass
@@ -92,7 +93,7 @@ class Model:
     guesses: dict[str, int] = field(default_factory=dict)
     own_scores: dict[str, OwnScore] = field(default_factory=dict)
 
-    def result(self, photos: dict[str, int]) -> RoundResult:
+    def result(self, photos: dict[str, int], *, is_newest: bool) -> RoundResult:
         """Return the model's result for test photos, given as their things by ID. Without any, use the phones'."""
         guesses = tuple(self.guesses[photo] for photo in photos)
         own = self.own_scores.values()
@@ -100,8 +101,8 @@ class Model:
         return RoundResult(
             right=right if photos else sum(min(score.right, score.of) for score in own),
             of=len(photos) or sum(score.of for score in own),
-            guesses=guesses,
-            changes=self.changes,
+            guesses=guesses if is_newest else (),
+            changes=self.changes if is_newest else (),
             cheating=self.cheating,
             is_defended=self.is_defended,
         )
@@ -119,7 +120,7 @@ class Classroom:
         models: the untrained model, and that of each round.
         test_photos: the thing of each test photo, by ID.
         failure: why the latest round has no model.
-        revealed: the animals of all phones that have been saboteurs.
+        updates: the number of updates that have arrived.
     """
 
     code: str
@@ -134,7 +135,7 @@ class Classroom:
     is_in_round: bool = False
     failure: str = ""
     cheating: Cheating = "none"
-    revealed: set[str] = field(default_factory=set)
+    updates: int = 0
     is_defended: bool = False
     is_over: bool = False
 
@@ -177,38 +178,36 @@ class Classroom:
             self.training = "stopped"
 
     def set_cheating(self, cheating: Cheating, now: float, choice: random.Random) -> None:
-        """Set what saboteurs may do. Ready phones are chosen at random until enough of them are saboteurs.
+        """Set what saboteurs may do. When the cheating begins, they are chosen at random from the ready phones.
 
         Raises:
             LessonError: too few phones are ready.
         """
-        ready = self.ready(now)
-        if cheating != "none" and not (wanted := saboteurs_among(len(ready))):
-            raise LessonError(f"Cheating needs {FEWEST_TO_CHEAT} phones with photos. Ask the class to open the page.")
-        chosen: list[Phone] = []
-        if cheating != "none":
-            choice.shuffle(ready)
-            chosen = sorted(ready, key=lambda phone: not phone.is_saboteur)[:wanted]
-        for phone in self.phones.values():
-            phone.is_saboteur = phone in chosen
+        if "none" in (cheating, self.cheating):
+            ready = self.ready(now)
+            count = 0 if cheating == "none" else saboteurs_among(len(ready))
+            if cheating != "none" and not count:
+                raise LessonError(f"Cheating needs {FEWEST_TO_CHEAT} ready phones. Ask the class to open the page.")
+            chosen = choice.sample(ready, count)
+            for phone in self.phones.values():
+                phone.is_saboteur = phone in chosen
+                phone.was_saboteur |= phone.is_saboteur
         self.cheating = cheating
-        self.revealed |= {phone.animal for phone in chosen}
 
     # The phones
 
     def seat(self, token: str, now: float, choice: random.Random) -> None:
-        """Give a phone a seat. In a full lesson, it replaces the phone that has been away longest.
+        """Give a phone a seat. In a full lesson, it replaces a phone that has left without photos.
 
         Raises:
-            LessonError: the lesson is not open, or all its phones are here.
+            LessonError: the lesson is not open, or it is full.
         """
         self.check_open()
         if len(self.phones) >= MAX_PHONES:
-            # A locked phone with photos is the last to lose its seat.
-            away = [phone for phone in self.phones.values() if now - phone.seen > SILENT_S]
-            if not away:
+            absent = (phone for phone in self.phones.values() if now - phone.seen > SILENT_S)
+            if (unused := next((phone for phone in absent if not any(phone.report.photos)), None)) is None:
                 raise LessonError(f"The lesson has its {MAX_PHONES} phones. Share one with your neighbour.")
-            del self.phones[min(away, key=lambda phone: (any(phone.report.photos), phone.seen)).token]
+            del self.phones[unused.token]
         taken = {phone.animal for phone in self.phones.values()}
         self.phones[token] = Phone(token, choice.choice([name for name in ANIMALS if name not in taken]), now)
 
@@ -231,7 +230,7 @@ class Classroom:
         return [phone for phone in self.phones.values() if self.state_of(phone, now) not in ("away", "photos")]
 
     def cheats(self, phone: Phone) -> Cheating:
-        """Return how a phone says that it cheats, as far as it may."""
+        """Return the cheating that a phone reports, but at most what the teacher allows it."""
         return min(phone.report.cheats, self.cheating if phone.is_saboteur else "none", key=_LEVELS.index)
 
     # The rounds
@@ -249,8 +248,8 @@ class Classroom:
         """End a round with its model, or with the reason why it has none. Then the next round repeats it."""
         self.is_in_round, self.failure = False, result if isinstance(result, str) else ""
         for phone in phones:
-            phone.has_missed = phone.progress != "sent"
-            if phone.has_missed:
+            phone.is_stuck = phone.progress != "sent" and (phone.is_stuck or bool(self.failure))
+            if phone.progress != "sent":
                 # A phone that is awake gets another view, and is back with its next request.
                 phone.progress, phone.seen = None, -inf
         if isinstance(result, Model):
@@ -300,14 +299,15 @@ class Classroom:
             phones=tuple(PhoneDot(animal=phone.animal, state=self.state_of(phone, now)) for phone in phones),
             photos=tuple(sum(photos[thing] for photos in counted) for thing in range(len(self.things))),
             test_photos=tuple(ShownPhoto(id=photo, thing=thing) for photo, thing in self.test_photos.items()),
-            rounds=tuple(model.result(self.test_photos) for model in self.models),
+            rounds=tuple(model.result(self.test_photos, is_newest=model is self.models[-1]) for model in self.models),
             training=self.training,
             is_in_round=self.is_in_round,
             problem="" if self.training == "stopped" else self._obstacle(now) or self.failure,
             cheating=self.cheating,
             saboteurs=saboteurs or saboteurs_among(len(self.ready(now))),
             shouting=sum(self.cheats(phone) == "loud" for phone in phones),
-            revealed=tuple(sorted(self.revealed)) if self.step == "end" else (),
+            revealed=tuple(sorted(phone.animal for phone in phones if phone.was_saboteur and self.step == "end")),
+            updates=self.updates,
             loudness=LOUDNESS,
             is_defended=self.is_defended,
             update_bytes=self.models[-1].weights.size if self.models else 0,
@@ -315,9 +315,13 @@ class Classroom:
         )
 
 
-def quorum_among(phones: Sequence[Phone]) -> int:
-    """Return how many updates close a round of these phones. Rounding down lets even one of two phones be locked."""
-    return max(1, int(QUORUM * sum(not phone.has_missed for phone in phones)))
+def quorum_among(phones: Sequence[Phone], *, is_defended: bool) -> int:
+    """Return how many updates close a round of these phones.
+
+    Rounding down lets even one of two phones be locked. The defence needs an honest majority among the updates.
+    """
+    awaited = sum(not phone.is_stuck for phone in phones)
+    return max(1, int(QUORUM * awaited), min(awaited, FEWEST_TO_CHEAT) if is_defended else 0)
 
 
 def worst(cheating: Sequence[Cheating]) -> Cheating:

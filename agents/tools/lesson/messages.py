@@ -99,7 +99,7 @@ class ShownPhoto(Frozen):
 
 
 class RoundResult(Frozen):
-    """A model of the lesson. The first one is untrained."""
+    """A model of the lesson. The first one is untrained, and only the newest has ``guesses`` and ``changes``."""
 
     right: Count = Field(description="right answers for the test photos, or without any for the phones' own photos")
     of: Count = Field(description="number of these photos; 0 until a phone has reported")
@@ -143,6 +143,7 @@ class TeacherView(Frozen):
     revealed: tuple[str, ...] = Field(description="the saboteurs' animals, only in the step end")
     loudness: float
     is_defended: bool
+    updates: Count = Field(description="number of updates that have arrived from all phones")
     update_bytes: Count
     deleted: Deleted | None = Field(description="set between the end of a lesson and the opening of the next")
 

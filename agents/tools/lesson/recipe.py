@@ -29,6 +29,8 @@ FEWEST_TO_CHEAT = 3
 LOUDNESS = 10
 """Factor by which a shouting saboteur multiplies its update."""
 _EPOCHS, _LEARNING_RATE, _WEIGHT_DECAY = 3, 0.2, 0.7
+_LARGEST_NORM = 20
+"""L2 norm to which larger updates are clipped: twice that of a loud shout. It limits a pupil's own script."""
 
 
 def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
@@ -45,6 +47,8 @@ def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
         images_per_user=1,
         labelling=LabellingSpec(error_rate=0),
         equal_weights=True,
+        max_update_norm=_LARGEST_NORM,
+        over_norm="clip",
         training=TrainingSpec(
             select="all",
             augmentations=0,

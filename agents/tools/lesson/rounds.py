@@ -28,6 +28,7 @@ from fedbus.agents.tools.lesson.model_folder import artifacts_for
 from fedbus.agents.tools.lesson.predictions import Predictor
 from fedbus.agents.tools.lesson.recipe import run_config
 from fedbus.artifacts.manifest import TRAINABLE
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, EventBus, put_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
@@ -42,6 +43,8 @@ AGENTS_S = 30.0
 """Further seconds after which a round is repeated although no agent has ended it."""
 PACE_S = 2.0
 """Seconds from one round to the next while the training goes on, so that the class can follow the curve."""
+BURST_S = 0.05
+"""Seconds in which further changes are collected after one. Otherwise each update would rebuild all views."""
 log = logging.getLogger(__name__)
 
 
@@ -77,6 +80,7 @@ class Lesson:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._changed.wait()
+                await asyncio.sleep(BURST_S)
 
     async def open(self, things: Sequence[str]) -> None:
         """Store the untrained model for these things, and open the lesson. Raise as ``Classroom.check_things``."""
@@ -119,7 +123,11 @@ class Lesson:
             while not (phones := self.room.begin_round(began := time.monotonic())):
                 await self.change(1.0)
             self.notify()
-            result = await self._round(f"lesson-{number}", phones)
+            try:
+                result = await self._round(f"lesson-{number}", phones)
+            except FedbusError as error:
+                # Ending the command would delete the photos of the whole class.
+                result = f"The laptop cannot finish the round, and tries again: {error.message}"
             async with self._predicting:
                 if isinstance(result, Model):
                     result.guesses = await self._guesses(result, dict(self._features))
@@ -142,6 +150,7 @@ class Lesson:
                         case UpdateSubmitted(user=user, norm=norm):
                             phone = by_user[user]
                             phone.progress, phone.sent = "sent", phone.sent + 1
+                            self.room.updates += 1
                             changes.append(norm or 0.0)
                             cheating.append(self.room.cheats(phone))
                             self.notify()
@@ -170,7 +179,7 @@ class Lesson:
             held_out=await objects.put(encode_examples(image, np.zeros(1, np.int64)), media_type=MEDIA_TYPE),
             truth=await objects.put(truth, media_type=JSON_TYPE),
         )
-        fraction = quorum_among(phones) / len(phones)
+        fraction = quorum_among(phones, is_defended=is_defended) / len(phones)
         quorum = QuorumSpec(fraction=fraction, grace_s=GRACE_S, deadline_s=DEADLINE_S, extensions=0)
         config = run_config(len(phones), len(things), is_defended=is_defended).model_copy(update={"quorum": quorum})
         newest = self.room.models[-1].weights

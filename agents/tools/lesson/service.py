@@ -63,7 +63,7 @@ async def serve_lessons(model: Path, host: str, port: int, on_ready: Callable[[s
         settings = settings.model_copy(update={"port": port})
         deleted = Deleted(
             phones=len(room.phones),
-            updates=sum(phone.sent for phone in room.phones.values()),
+            updates=room.updates,
             models=len(room.models) - 1,
             test_photos=len(room.test_photos),
             bytes=size,

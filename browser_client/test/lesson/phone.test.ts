@@ -178,3 +178,13 @@ test.each([
   await phone.tryPhoto(photo(2));
   await vi.waitFor(() => expect(phone.tried?.guesses).toEqual([{ index: 2, share: 1 }]), { interval: 1 });
 });
+
+test('a second tab says where the photos are, and a pupil can delete them without the laptop', async () => {
+  const { phone: first } = await new Setup().fill();
+  const tabsPhotos = sessionStorage.getItem('fedbus.lesson.photos')!;
+  sessionStorage.removeItem('fedbus.lesson.photos');
+  expect([first.hasOtherTab, new Setup().phone.hasOtherTab]).toEqual([false, true]);
+  sessionStorage.setItem('fedbus.lesson.photos', tabsPhotos);
+  first.end();
+  expect([first.deleted, keptSeat(), new Setup().phone.photos]).toEqual([3, null, []]);
+});

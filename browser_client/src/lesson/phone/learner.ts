@@ -22,12 +22,12 @@ export class Learner extends TabClient {
   #pixels = new WeakMap<object, Uint8Array>();
   #onGuess: (event: Extract<TrainerEvent, { type: 'guessed' | 'no.guess' }>) => void = () => undefined;
 
-  /** All tabs of a seat have the animal as their name, so the newest one replaces the others. */
-  constructor(api: GatewayApi, animal: string, onChange: () => void) {
+  /** All tabs of a seat have the ID of its token as their name, so the newest one replaces the others. */
+  constructor(api: GatewayApi, onChange: () => void) {
     super({
       gateway: api.base,
       token: api.token,
-      client: animal.replace(/[^a-z0-9]+/gi, '-').toLowerCase(),
+      client: `phone-${api.token.split('_')[1]}`,
       wasmFolder: api.base,
       engine: 'ort-wasm',
       threads: [1],

@@ -7,7 +7,7 @@ import type { Guess } from '../../training/own_examples';
 import { shrunk } from '../photos';
 import type { Learner } from './learner';
 import type { Reporter } from './reporter';
-import { forget, keepPhotos, keptPhotos, type KeptSeat, type Photo, photoOf } from './storage';
+import { forget, keepPhotos, keptPhotos, keptSeat, type KeptSeat, type Photo, photoOf } from './storage';
 
 const RETRY_MS = 3_000;
 /** Only the file with the model's weights is larger. */
@@ -68,7 +68,7 @@ export class Phone {
   constructor(
     private readonly seat: KeptSeat,
     private readonly reporter: Pick<Reporter, 'send' | 'doubt' | 'stop'>,
-    private readonly makeLearner: (animal: string, onChange: () => void) => PhoneLearner,
+    private readonly makeLearner: (onChange: () => void) => PhoneLearner,
     private readonly onChange: () => void,
   ) {
     this.photos = keptPhotos(seat);
@@ -77,6 +77,11 @@ export class Phone {
   /** The number of photos of each thing. */
   get counts(): readonly number[] {
     return this.view?.things.map((name) => this.photos.filter(({ thing }) => thing === name).length) ?? [];
+  }
+
+  /** Whether the pupil has scanned the code again, and left the photos in the first tab. */
+  get hasOtherTab(): boolean {
+    return this.photos.length === 0 && keptSeat()?.hasPhotos === true && this.deleted === null;
   }
 
   get cheats(): PhoneView['may_cheat'] {
@@ -115,9 +120,9 @@ export class Phone {
     const [before, cheats, wasOffline] = [this.view, this.cheats, this.isOffline];
     this.view = view;
     this.isOffline = false;
-    if (view.is_over) return this.#end();
+    if (view.is_over) return this.end();
     if (this.#learner === null) {
-      this.#learner = this.makeLearner(view.animal, () => this.#onLearner());
+      this.#learner = this.makeLearner(() => this.#onLearner());
       if (!this.#isHidden) this.#learner.start();
     } else if (wasOffline) this.#wake();
     if (wasOffline || view.state === 'away') this.reporter.doubt();
@@ -131,7 +136,7 @@ export class Phone {
 
   onError({ code, message }: GatewayError): void {
     if (this.deleted !== null) return;
-    if (code === 'token' || code === 'role') return this.#end();
+    if (code === 'token' || code === 'role') return this.end();
     // The page asks no more after this code, so only a reload helps.
     if (code === 'too_many_failures') this.#refusal = message;
     this.isOffline = true;
@@ -204,7 +209,8 @@ export class Phone {
     this.#learner?.reconnect();
   }
 
-  #end(): void {
+  /** Delete the photos and the seat. */
+  end(): void {
     this.deleted = this.photos.length;
     this.photos = [];
     // The phone keeps the last model that it has used, since the laptop has no other one any more.

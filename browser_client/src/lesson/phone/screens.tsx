@@ -27,8 +27,17 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
       </header>
       <main>
         {phone.isOffline && (
+          <section class="alarm" role="alert">
+            <p>No connection to the laptop. Are you in the right Wi-Fi?</p>
+            <details>
+              <summary>Is the lesson over?</summary>
+              <button onClick={() => phone.end()}>Delete my photos</button>
+            </details>
+          </section>
+        )}
+        {phone.hasOtherTab && (
           <p class="alarm" role="alert">
-            No connection to the laptop. Are you in the right Wi-Fi? Your photos are safe.
+            Your photos are in another tab. Go back to it, or take them again here.
           </p>
         )}
         {problem !== '' && (

@@ -70,7 +70,7 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
     if (!isDue) setTimeout(draw, 50);
     isDue = true;
   };
-  const makeLearner = (animal: string, onChange: () => void): Learner => new Learner(api, animal, onChange);
+  const makeLearner = (onChange: () => void): Learner => new Learner(api, onChange);
   const phone = new Phone(seat, new Reporter(api.fetchFrom), makeLearner, drawSoon);
   // A request from before the phone was locked may never be answered, so the page does not wait for it.
   const followAfresh = (): void => {

@@ -3,15 +3,20 @@
  * the tab while the camera is open.
  */
 import { fromBase64 } from '../../schemas/bytes';
-import { type Check, type Checked, list, parseJson, record, text } from '../../schemas/checks';
+import { type Check, flag, list, optional, parseJson, record, text } from '../../schemas/checks';
 
 const SEAT = 'fedbus.lesson.seat';
 const PHOTOS = 'fedbus.lesson.photos';
 /** Characters of a stored photo. A shrunken one has about a fortieth of them. */
 const MAX_CHARACTERS = 2 ** 20;
 
-const KeptSeat = record({ code: text(), token: text() });
-export type KeptSeat = Checked<typeof KeptSeat>;
+export interface KeptSeat {
+  readonly code: string;
+  readonly token: string;
+  /** Whether one of the phone's tabs has photos. */
+  readonly hasPhotos?: boolean | null;
+}
+const KeptSeat = record({ code: text(), token: text(), hasPhotos: optional(flag) });
 const KeptPhotos = record({
   code: text(),
   photos: list(record({ thing: text(), base64: text(null, MAX_CHARACTERS) })),
@@ -41,7 +46,8 @@ export function keptPhotos({ code }: KeptSeat): readonly Photo[] {
   return [];
 }
 
-export function keepPhotos({ code }: KeptSeat, all: readonly Photo[]): void {
+export function keepPhotos({ code, token }: KeptSeat, all: readonly Photo[]): void {
+  if (keptSeat()?.token === token) keepSeat({ code, token, hasPhotos: all.length > 0 });
   const photos = all.map(({ thing, base64 }) => ({ thing, base64 }));
   attempt(() => sessionStorage.setItem(PHOTOS, JSON.stringify({ code, photos })));
 }

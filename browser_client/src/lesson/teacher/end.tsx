@@ -11,8 +11,6 @@ import { DialogButton, type Lesson, Screen } from './parts';
 const MODEL_FILE = 'our-model.html';
 const MODEL_TIMEOUT_MS = 60_000;
 
-const changesOf = ({ rounds }: Lesson['view']): number => rounds.reduce((sum, { changes }) => sum + changes.length, 0);
-
 export const End = ({ view }: Lesson): JSX.Element => (
   <>
     <div class="halves totals">
@@ -20,11 +18,14 @@ export const End = ({ view }: Lesson): JSX.Element => (
         <p class="score">
           <b>0</b> photos
         </p>
-        <p>The laptop only heard how many you took, how many the model got right, and whether you cheated.</p>
+        <p>
+          The laptop saw your phone in the network. It heard how many photos you took, how many the model got right, and
+          whether you cheated.
+        </p>
       </section>
       <section class="card">
         <p class="score">
-          <b>{counted(changesOf(view))}</b> {changesOf(view) === 1 ? 'change' : 'changes'}
+          <b>{counted(view.updates)}</b> {view.updates === 1 ? 'change' : 'changes'}
         </p>
         <p>From all phones together. A change is only a list of numbers: {byteSize(view.update_bytes)}.</p>
       </section>
@@ -92,12 +93,12 @@ export function EndButtons({
       >
         <ul>
           <li>
-            <b>On this laptop:</b> the model, {quantity(changesOf(view), 'changes')},{' '}
+            <b>On this laptop:</b> the model, {quantity(view.updates, 'changes')},{' '}
             {quantity(view.test_photos.length, 'test photos')} and {quantity(view.phones.length, 'animal names')}.
           </li>
           <li>
-            <b>On the phones:</b> the photos in the lesson’s page, and the access to the lesson. A sleeping phone
-            deletes them when it wakes up.
+            <b>On the phones:</b> the photos in the lesson’s page, and the access to the lesson. Ask all to wake their
+            phones first: a sleeping phone keeps its photos until it next reaches this laptop, or its tab is closed.
           </li>
         </ul>
         <p>
@@ -120,7 +121,8 @@ export const Receipt = ({ deleted, onNew }: { deleted: Deleted; onNew: () => voi
       <li>the animal names and access of {quantity(deleted.phones, 'phones')}</li>
     </ul>
     <p>
-      You can close this page and the window in which <code>fedbus lesson</code> runs.
+      Does every phone say “The lesson is over”? If not, wake it or close its tab. Then you can close this page and the
+      window in which <code>fedbus lesson</code> runs.
     </p>
     <div class="buttons">
       <button type="button" class="next" onClick={onNew}>

@@ -93,6 +93,7 @@ export const TeacherView = record({
   revealed: list(text()),
   loudness: real,
   is_defended: flag,
+  updates: integer(0),
   update_bytes: integer(0),
   deleted: optional(Deleted),
 });

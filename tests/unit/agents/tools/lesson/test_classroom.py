@@ -35,7 +35,7 @@ def class_of(phones: int, report: PhoneReport = READY) -> tuple[Classroom, list[
     return room, list(room.phones.values())
 
 
-def test_a_full_lesson_has_different_animals_and_gives_away_only_the_seat_of_an_absent_phone() -> None:
+def test_a_full_lesson_has_different_animals_and_gives_away_only_a_seat_without_photos() -> None:
     room, phones = class_of(MAX_PHONES)
     assert sorted(phone.animal for phone in phones) == sorted(set(ANIMALS))
     with pytest.raises(LessonError, match=f"its {MAX_PHONES} phones"):
@@ -46,6 +46,8 @@ def test_a_full_lesson_has_different_animals_and_gives_away_only_the_seat_of_an_
     room.take_report(left, PhoneReport(photos=(0, 0), is_loaded=True))
     room.seat("late", NOW, CHOICE)
     assert (locked.token in room.phones, left.token in room.phones) == (True, False)
+    with pytest.raises(LessonError, match=f"its {MAX_PHONES} phones"):
+        room.seat("later", NOW, CHOICE)
 
 
 def test_things_can_be_corrected_until_a_phone_has_a_photo() -> None:
@@ -82,7 +84,7 @@ def test_the_training_waits_for_a_ready_phone_and_says_so() -> None:
 def test_a_failed_round_is_repeated_without_the_silent_phones_and_never_waits_for_them_again() -> None:
     room, phones = class_of(10)
     room.training = "once"
-    assert quorum_among(room.begin_round(NOW)) == 8
+    assert quorum_among(room.begin_round(NOW), is_defended=False) == 8
     for phone in phones[:5]:
         phone.progress = "sent"
     room.end_round(phones, "too few")
@@ -90,10 +92,20 @@ def test_a_failed_round_is_repeated_without_the_silent_phones_and_never_waits_fo
 
     phones[-1].seen = NOW
     repeated = room.begin_round(NOW)
-    assert (repeated, quorum_among(repeated)) == ([*phones[:5], phones[-1]], 4)
+    assert (repeated, quorum_among(repeated, is_defended=False)) == ([*phones[:5], phones[-1]], 4)
     room.end_round(repeated, model())
     assert (room.training, len(room.models), room.failure) == ("stopped", 2, "")
-    assert quorum_among(phones[5:]) == 1
+    assert quorum_among(phones[5:], is_defended=True) == 1
+
+
+def test_the_next_round_waits_for_a_slow_phone_again() -> None:
+    room, phones = class_of(5)
+    room.training = "on"
+    for phone in room.begin_round(NOW)[:4]:
+        phone.progress = "sent"
+    room.end_round(phones, model())
+    phones[-1].seen = NOW
+    assert quorum_among(room.begin_round(NOW), is_defended=False) == 4
 
 
 def test_saboteurs_stay_the_same_and_the_projector_names_them_only_at_the_end() -> None:
@@ -105,6 +117,7 @@ def test_saboteurs_stay_the_same_and_the_projector_names_them_only_at_the_end() 
         room.take_report(phone, READY.model_copy(update={"cheats": "loud"}))
     assert room.teacher_view((), NOW).shouting == 0
 
+    chosen[0].seen -= 2 * SILENT_S
     room.set_cheating("loud", NOW, CHOICE)
     assert [phone for phone in phones if room.cheats(phone) == "loud"] == chosen
     assert room.teacher_view((), NOW).revealed == ()
@@ -114,7 +127,7 @@ def test_saboteurs_stay_the_same_and_the_projector_names_them_only_at_the_end() 
 
 
 def test_cheating_needs_enough_phones() -> None:
-    with pytest.raises(LessonError, match=f"needs {FEWEST_TO_CHEAT} phones"):
+    with pytest.raises(LessonError, match=f"needs {FEWEST_TO_CHEAT} ready phones"):
         class_of(FEWEST_TO_CHEAT - 1)[0].set_cheating("quiet", NOW, CHOICE)
 
 

@@ -9,6 +9,7 @@ import torch
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step
+from fedbus.agents.tools.lesson.classroom import Phone, quorum_among
 from fedbus.agents.tools.lesson.messages import MAX_PHONES
 from fedbus.agents.tools.lesson.recipe import FEWEST_TO_CHEAT, LOUDNESS, head_loss, run_config, saboteurs_among
 
@@ -28,7 +29,7 @@ def combined(phones: int, updates: list[float], *, is_defended: bool) -> float:
 def test_shouting_saboteurs_reverse_the_average_and_not_the_defence() -> None:
     for phones in range(FEWEST_TO_CHEAT, MAX_PHONES + 1):
         saboteurs = saboteurs_among(phones)
-        for answers in (phones, max(FEWEST_TO_CHEAT, phones * 4 // 5)):
+        for answers in (phones, quorum_among([Phone("", "", 0)] * phones, is_defended=True)):
             updates = [-1.0 * LOUDNESS] * saboteurs + [1.0] * (answers - saboteurs)
             assert combined(phones, updates, is_defended=False) < 0
             assert combined(phones, updates, is_defended=True) == 1
