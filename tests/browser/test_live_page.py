@@ -63,6 +63,10 @@ async def test_a_run_is_started_configured_and_cancelled_in_the_dashboard(
         assert "token" not in page.url
         await page.get_by_role("link", name="New run").first.click()
         await expect(page.locator("#new-run label:visible")).to_have_text(["Rounds"])
+        await expect(page.locator(".drop-area")).to_be_visible()
+        await page.set_viewport_size({"width": 360, "height": 740})
+        await expect(page.get_by_role("button", name="Start the run")).to_be_in_viewport(ratio=1)
+        await page.set_viewport_size({"width": 1280, "height": 900})
         await page.get_by_text("More settings").click()
         await page.get_by_label("Name").fill("steered")
         await page.get_by_label("Rounds", exact=True).fill("0")
@@ -235,6 +239,9 @@ async def test_a_users_own_images_are_trained_on_and_never_leave_the_browser(
         await expect(page.locator("#try .guess")).to_have_count(6)
         await page.get_by_role("link", name="Runs", exact=True).click()
         await expect(page.locator("tr", has_text="private")).to_contain_text("trouser, pullover, dress and 6 more")
+        await page.get_by_role("link", name="private").click()
+        await page.get_by_role("link", name="Try a photo").click()
+        await expect(page.locator("#ended")).to_contain_text("Run private has ended")
         await page.close()
     updates = [event for event in events if isinstance(event, UpdateSubmitted)]
     own = [update for update in updates if update.metrics.own_examples]

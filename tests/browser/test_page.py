@@ -72,6 +72,7 @@ async def test_a_tab_trains_a_whole_run(system: System, context: BrowserContext,
 
         await expect(page.locator("#client .gallery li")).to_have_count(20)
         await state(page, "waiting")
+        await expect(page.locator("#client")).to_contain_text("no upload in progress")
         # The title stays constant, because browsers draw attention to tabs whose title changes.
         assert await page.title() == "Take part – fedbus"
 

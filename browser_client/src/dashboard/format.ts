@@ -86,8 +86,11 @@ export const roundsText = (view: RunView): string =>
 /** Name a round in the middle of a sentence. Round 0 is the base model. */
 export const roundName = (round: number): string => (round === 0 ? 'the base model' : `round ${round}`);
 
-/** Format a change of accuracy, in percentage points, with its sign. */
-export const signedPoints = (change: number): string => `${change >= 0 ? '+' : '−'}${Math.abs(change).toFixed(1)}`;
+/** Format a change of accuracy, in percentage points, with its sign unless it rounds to zero. */
+export function signedPoints(change: number): string {
+  const size = Math.abs(change).toFixed(1);
+  return Number(size) === 0 ? size : `${change > 0 ? '+' : '−'}${size}`;
+}
 
 /** The states of a user in a round, in their usual order. After `rejected`, a later update can still be accepted. */
 export const USER_STATES = [

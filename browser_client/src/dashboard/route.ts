@@ -15,7 +15,8 @@ export type Route =
   /** The form for a new run. `like` is the run whose settings are the defaults, `data` the id of uploaded data. */
   | { readonly view: 'new'; readonly like: string; readonly data: string }
   | { readonly view: 'train' }
-  | { readonly view: 'own' }
+  /** `first` is the run that the page shows at first. Without it, the page chooses one. */
+  | { readonly view: 'own'; readonly first?: string }
   | { readonly view: 'unknown'; readonly address: string };
 
 /** Parse a URL hash such as `#/runs/shop/rounds/3/users/user-014`. An empty one is the list of runs. */
@@ -50,7 +51,8 @@ export function parseRoute(hash: string): Route {
   if (first === 'compare') return { view: 'compare', runs: parts.slice(1) };
   if (first === 'sweep' && run === undefined) return { view: 'sweep' };
   if (first === 'new') return { view: 'new', like: parameters.get('like') ?? '', data: parameters.get('data') ?? '' };
-  if (first === 'train') return run === 'own' ? { view: 'own' } : { view: 'train' };
+  if (first === 'train' && run === 'own') return { view: 'own', ...(second !== undefined && { first: second }) };
+  if (first === 'train') return { view: 'train' };
   return { view: 'unknown', address: hash };
 }
 
@@ -83,7 +85,7 @@ export function hrefOf(route: Route): string {
     case 'train':
       return '#/train';
     case 'own':
-      return '#/train/own';
+      return route.first === undefined ? '#/train/own' : `#/train/own/${route.first}`;
     case 'unknown':
       return route.address;
   }

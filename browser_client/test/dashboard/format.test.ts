@@ -220,7 +220,7 @@ test('counts, durations, lists, changes and sizes are formatted', () => {
     '1 d',
   ]);
   expect([shortList(['a', 'b'], 2), shortList(['a', 'b', 'c'], 2)]).toEqual(['a, b', 'a, b and 1 more']);
-  expect([signedPoints(1.26), signedPoints(-0.5)]).toEqual(['+1.3', '−0.5']);
+  expect([1.26, -0.5, 0.04, -0.04].map(signedPoints)).toEqual(['+1.3', '−0.5', '0.0', '0.0']);
   expect([byteSize(0), byteSize(44)]).toEqual(['0 bytes', '44 bytes']);
   expect(asSentence('the gateway is starting')).toBe('The gateway is starting.');
   expect(asSentence('The gateway does not answer.')).toBe('The gateway does not answer.');

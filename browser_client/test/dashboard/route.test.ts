@@ -19,6 +19,7 @@ const routes: readonly (readonly [string, Route])[] = [
   ['#/new?data=0a1b', { view: 'new', like: '', data: '0a1b' }],
   ['#/train', { view: 'train' }],
   ['#/train/own', { view: 'own' }],
+  ['#/train/own/shop', { view: 'own', first: 'shop' }],
 ];
 
 test.each(routes)('%s is parsed to a view and back', (address, route) => {

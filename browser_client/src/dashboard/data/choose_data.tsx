@@ -60,12 +60,7 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
         </select>
       </div>
       {like !== '' && <Sources run={model.run(like)} />}
-      {like === '' && data === '' && (
-        <p>
-          fedbus includes this dataset and a model for it. The data is Fashion-MNIST: 2,000 small images of clothes in
-          ten classes, distributed to simulated users.
-        </p>
-      )}
+      {like === '' && data === '' && <p>Fashion-MNIST has ten classes. fedbus includes 2,000 images and a model.</p>}
       {upload.isSending && <UploadProgress />}
       {like === '' && <Problem>{upload.problemOf(data)}</Problem>}
       {stored !== null && stored.problem !== '' && (
@@ -97,10 +92,7 @@ function DropArea(props: {
           <p>
             <b>Train on your own data</b>
           </p>
-          <p class="lead">
-            Drop a table, a folder of photos or texts, or a ZIP file anywhere on this page. The files are stored on the
-            gateway's machine.
-          </p>
+          <p class="lead">Drop a table, a folder of photos or texts, or a ZIP file. The gateway stores them.</p>
         </>
       )}
       <span class="tools">
@@ -110,8 +102,8 @@ function DropArea(props: {
       </span>
       {!isSmall && (
         <small>
-          CSV, Excel, Parquet, JSON and other tables, images, texts. Up to {byteSize(limits.max_bytes)} and{' '}
-          {quantity(limits.max_files, 'files')}.
+          <span class="wide">CSV, Excel, Parquet, JSON and other tables, images, texts. </span>Up to{' '}
+          {byteSize(limits.max_bytes)} and {quantity(limits.max_files, 'files')}.
         </small>
       )}
     </div>

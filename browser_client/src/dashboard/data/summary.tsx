@@ -5,6 +5,7 @@ import type { DataSummary } from '../../schemas/generated/uploads';
 import { sidesOf } from '../../training/manifest';
 import { counted, NONE, quantity } from '../format';
 import { Card, ExternalText, Figure } from '../parts/elements';
+import { FoldingCard } from '../parts/folding_card';
 import { ImageCanvas } from '../parts/gallery';
 import { Table } from '../parts/tables';
 
@@ -123,11 +124,11 @@ export function Examples({ summary }: { summary: DataSummary }): JSX.Element | n
   const [height, width] = sidesOf(size);
   const decoded = { count: labels.length, height, width, channels, data: fromBase64(pixels) };
   return (
-    <Card title="Example images" id="examples" class="whole">
+    <FoldingCard title="Example images" id="examples" class="whole">
       <ol class="gallery">
         {labels.map((_, at) => item(at, <ImageCanvas images={decoded} index={at} label={`example image ${at + 1}`} />))}
       </ol>
-    </Card>
+    </FoldingCard>
   );
 }
 

@@ -17,7 +17,7 @@ export function OwnPage(): JSX.Element {
   const model = useModel();
   const open = openRuns(model.runList ?? []);
   const ended = (model.runList ?? []).map(({ run }) => run).filter((run) => !open.includes(run));
-  const [chosen, setChosen] = useState('');
+  const [chosen, setChosen] = useState((model.route.view === 'own' && model.route.first) || '');
   const training = open.find((run) => run === model.own.run);
   const name = chosen || (training ?? open.at(-1) ?? ended.at(-1) ?? '');
   // Stay with this run when it ends or another one starts. Otherwise a half-filled form would be lost.

@@ -16,6 +16,7 @@ import { about, duration, formatSeconds } from '../../runs/durations';
 import { absentHelpers } from '../../runs/privacy';
 import { timeLeft } from '../../runs/pace';
 import { roundSeconds } from '../../runs/timing';
+import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { useDetails, useModel, useRunName, useSections } from '../context';
 import {
   asSentence,
@@ -136,6 +137,7 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
         )}
       </span>
       <span class="actions">
+        {run.feed !== null && view.kind === DEFAULT_KIND && <Link to={{ view: 'own', first: name }}>Try a photo</Link>}
         <Link to={{ view: 'settings', run: name }}>Settings</Link>
         {run.feed !== null && run.playback.isLive && <ManageRun run={run} />}
       </span>

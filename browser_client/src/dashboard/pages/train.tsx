@@ -152,7 +152,7 @@ export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: b
         <Figure value={toDecimals(progress?.loss ?? null, 3)} label="loss" />
         <Figure
           value={total === 0 ? '–' : percent(sent / total)}
-          label={total === 0 ? 'no upload' : `of ${byteSize(total)} uploaded`}
+          label={total === 0 ? 'no upload in progress' : `of ${byteSize(total)} uploaded`}
         />
       </dl>
       <Gallery

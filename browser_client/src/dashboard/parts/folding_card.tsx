@@ -3,10 +3,15 @@ import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { isNarrow } from '../screen';
 
-export function FoldingCard(props: { title: string; id: string; children: ComponentChildren }): JSX.Element {
+export function FoldingCard(props: {
+  title: string;
+  id: string;
+  class?: string;
+  children: ComponentChildren;
+}): JSX.Element {
   const [isOpenAtFirst] = useState(() => !isNarrow());
   return (
-    <details class="card" id={props.id} open={isOpenAtFirst}>
+    <details class={`card ${props.class ?? ''}`} id={props.id} open={isOpenAtFirst}>
       <summary>
         <h2>{props.title}</h2>
       </summary>
