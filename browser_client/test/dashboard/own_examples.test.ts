@@ -3,6 +3,16 @@ import { OwnData } from '../../src/dashboard/own/examples';
 
 const text = (item: string) => ({ item, label: null });
 
+test('examples that were converted for one model are withdrawn at once for another', async () => {
+  const { texts } = new OwnData(vi.fn(), vi.fn());
+  await texts.convertTo('first', () => Uint8Array.of(1));
+  await texts.add([text('a')]);
+  const converting = texts.convertTo('second', () => Uint8Array.of(2));
+  expect(texts.shard).toBeNull();
+  await converting;
+  expect(texts.shard).toEqual(Uint8Array.of(2));
+});
+
 describe('training on own examples', () => {
   const endTraining = vi.fn();
   let own: OwnData;

@@ -1,6 +1,6 @@
 /** Own images for a run's model: a card to try photos, and a card for each class to add photos for the training. */
 import type { JSX } from 'preact';
-import { useEffect, useMemo } from 'preact/hooks';
+import { useMemo } from 'preact/hooks';
 import { displayName } from '../../runs/details';
 import type { ImageSpec, Manifest } from '../../schemas/generated/manifest';
 import { targetOf, toImages } from '../../training/image_files';
@@ -26,10 +26,9 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
   const isGrey = target.channels === 1;
   const invertLight = isGrey && own.invertLight;
   const format = JSON.stringify({ ...target, invertLight });
-  useEffect(() => {
-    const encode = convertingOnce((file) => toImages([file], target, invertLight));
-    for (const list of [own.images, own.tried]) void list.convertTo(format, encode);
-  }, [format]);
+  // An effect would run too late: the cards would first give this model the images that were made for another one.
+  const encode = convertingOnce((file) => toImages([file], target, invertLight));
+  for (const list of [own.images, own.tried]) void list.convertTo(format, encode);
   const add = (files: readonly File[], label: string | null = null): void =>
     void readable(files, label).then((read) => own.images.add(...read));
   const converted = useImages(own.images);
