@@ -87,7 +87,7 @@ async def check_refusals(teacher: httpx.AsyncClient, phone: Page) -> None:
     paths = ("/lesson", "/lesson/model.html", "/runs", "/runs/lesson-1/events", "/metrics")
     assert [(await teacher.get(path, headers=pupil)).status_code for path in paths] == [403, 403, 404, 404, 404]
     assert "not the code" in (await teacher.post("/lesson/join", json={"code": "0é"})).text
-    assert "have photos" in (await teacher.post("/lesson/orders", json={"type": "open", "things": ["a", "b"]})).text
+    assert "have photos" in (await teacher.post("/lesson/orders", json={"type": "open", "things": [*"abc"]})).text
     for body, code in ((b"no photo", "[picture_unreadable]"), (bytes(MAX_PHOTO_BYTES + 1), "[order]")):
         answer = await teacher.post("/lesson/photos?thing=0", content=body, headers={"Content-Type": "image/jpeg"})
         assert code in answer.text
@@ -112,6 +112,11 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
         awake.on("request", lambda request: posted.append(len(request.post_data_buffer or b"")))
         await school.press("Start with photos")
         await school.take_photos()
+        await school.press("Change the things")
+        await school.teacher.get_by_label("Thing 1").fill("<b>Bälle</b>")
+        await school.press("Save the things")
+        await shown(awake.get_by_role("img", name="photo 5 of <b>Bälle</b>"))
+        await wait_for(lambda: is_ready(client, 2))
         await school.press("Next: train")
 
         await locked.evaluate(HIDE, True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import signal
 import threading
@@ -42,6 +43,10 @@ def lesson(
 ) -> None:
     """Let the phones of a class train one model, with a guide for the projector."""
     folder = model or model_folder.default_folder()
+    if model is not None and not prepare and not model.exists():
+        raise typer.BadParameter(
+            f"{model} does not exist; to build the model there, add --prepare", param_hint="--model"
+        )
     if not model_folder.is_prepared(folder):
         model_folder.prepare(folder, report=print_notice)
     if prepare:
@@ -62,6 +67,9 @@ def lesson(
     # Closing the terminal also deletes the lesson.
     signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     asyncio.run(until_interrupted(serve_lessons(folder, host, _port(host, port), on_ready)))
+    # A closed terminal takes no output.
+    with contextlib.suppress(OSError):
+        console.print("The lesson is stopped and deleted.")
 
 
 def _port(host: str, wanted: int | None) -> int:

@@ -142,18 +142,24 @@ class Classroom:
     # The teacher
 
     def check_things(self, things: Sequence[str]) -> None:
-        """Check that the lesson can be opened with these things.
+        """Check that the lesson can have these things. Names can always be corrected.
 
         Raises:
-            LessonError: two things have one name, or the class has begun with other things.
+            LessonError: two things have one name, or the class has begun with another number or order of things.
         """
         if len({thing.casefold() for thing in things}) < len(things):
             raise LessonError("Two things have the same name. Give each its own.")
-        if self.is_in_round or len(self.models) > 1 or any(any(phone.report.photos) for phone in self.phones.values()):
-            raise LessonError("The phones have photos of the things already. End the lesson to choose other things.")
+        has_photos = any(any(phone.report.photos) for phone in self.phones.values())
+        if (has_photos or self.is_in_round or len(self.models) > 1) and not self.is_renaming(things):
+            raise LessonError("The phones have photos already, so you can only correct names.")
+
+    def is_renaming(self, things: Sequence[str]) -> bool:
+        """Return whether these are the lesson's things in their order, some perhaps with a new name."""
+        pairs = zip(self.things, things, strict=False)
+        return len(things) == len(self.things) and all(new == old or new not in self.things for old, new in pairs)
 
     def open(self, things: Sequence[str], artifacts: Ref, untrained: Model) -> None:
-        """Open the lesson, or correct its things. That removes the test photos."""
+        """Open the lesson, or start again with other things. That removes the test photos."""
         self.check_things(things)
         self.things, self.artifacts, self.models = tuple(things), artifacts, [untrained]
         self.test_photos, self.deleted = {}, None

@@ -149,7 +149,7 @@ class TeacherView(Frozen):
 
 
 class OpenLesson(Frozen):
-    """Open the lesson. Until a phone has a photo, this can be repeated to correct the things."""
+    """Open the lesson. Repeating this corrects names, and until a phone has a photo also the number of things."""
 
     type: Literal["open"] = "open"
     things: tuple[Thing, ...] = Field(min_length=FEWEST_THINGS, max_length=MOST_THINGS)

@@ -83,8 +83,11 @@ class Lesson:
                 await asyncio.sleep(BURST_S)
 
     async def open(self, things: Sequence[str]) -> None:
-        """Store the untrained model for these things, and open the lesson. Raise as ``Classroom.check_things``."""
+        """Open the lesson with an untrained model, or correct its names. Raise as ``Classroom.check_things``."""
         self.room.check_things(things)
+        if self.room.is_renaming(things):
+            self.room.things = tuple(things)
+            return
         async with self._predicting:
             predictor = await asyncio.to_thread(lambda: Predictor(artifacts_for(self._model_folder, len(things))))
             artifacts = await put_artifacts(self._bus, predictor.manifest, predictor.folder)

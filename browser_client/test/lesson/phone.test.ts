@@ -100,13 +100,13 @@ test('a phone names files that are no photos, and takes no more than the limit',
   expect([phone.counts, phone.notice?.text]).toEqual([[MAX_PHOTOS, 0, 0], expect.stringContaining('enough')]);
 });
 
-test('photos survive a reload, but neither a correction of their thing nor another lesson', async () => {
+test('photos survive a reload and a correction of their thing, but not another lesson', async () => {
   await new Setup().fill();
   const reloaded = new Setup();
   await reloaded.reported({ score: { round: 0, right: 3, of: 3 } });
-  reloaded.show({ things: ['key', 'mug', 'cup'] });
-  await reloaded.reported({ photos: [1, 0, 1], is_loaded: true });
-  expect(reloaded.own?.labels).toEqual([2, 0]);
+  reloaded.show({ things: ['cup', 'pencil'] });
+  await reloaded.reported({ photos: [1, 1], is_loaded: true });
+  expect(reloaded.own?.labels).toEqual([0, 1]);
   expect(new Setup({ code: '654321', token: 'next' }).phone.photos).toEqual([]);
   expect(stored.sessionStorage.size).toBe(0);
 });

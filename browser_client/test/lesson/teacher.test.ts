@@ -31,7 +31,8 @@ const guide = (view: Partial<TeacherView>, since = 0) => guideOf({ ...BASE, ...v
 test.each<[string, string, Partial<TeacherView>]>([
   ['The model knows nothing yet', 'Train one round', { step: 'train', rounds: HONEST.slice(0, 1) }],
   ['Our class trains one model', 'Keep training', { step: 'train', rounds: HONEST.slice(0, 2) }],
-  ['Our class trains one model', 'Stop training', { step: 'train', training: 'on' }],
+  ['Our class trains one model', 'Stop training', { step: 'train', training: 'on', rounds: HONEST.slice(0, 2) }],
+  ['Our class trains one model', 'Next: try it', { step: 'train', training: 'on' }],
   ['Our class trains one model', 'Next: try it', { step: 'train' }],
   ['Too few phones for cheating', 'Next: the end', { saboteurs: 0 }],
   ['What if somebody cheats?', 'Choose 3 saboteurs', {}],
@@ -74,6 +75,12 @@ test('the next button waits for a round and for a saboteur who shouts, and the t
     next: { orders: [] },
     others: [{ label: 'Stop training' }],
   });
+});
+
+test('the guide says so if no saboteur took part, and one wrong photo is no harm', () => {
+  expect(guide({ cheating: 'quiet' }, HONEST.length - 1).say).toContain('No saboteur took part');
+  const few = [round(8), round(7, 'loud')].map((result) => ({ ...result, of: 8 }));
+  expect(damageOf(few, 0)?.isHarmed).toBe(false);
 });
 
 test('new saboteurs start the story again', () => {

@@ -106,7 +106,12 @@ export class Phone {
   /** Why the phone cannot train, or an empty string. */
   get problem(): string {
     if (this.isOffline) return this.#refusal;
-    return this.#learner?.view.stuck && this.deleted === null ? this.#learner.view.problem : this.#failure;
+    return this.isStuck ? this.#learner!.view.problem : this.#failure;
+  }
+
+  /** Whether only a reload helps, for example because another tab has taken over the seat. */
+  get isStuck(): boolean {
+    return this.#learner?.view.stuck === true && this.deleted === null;
   }
 
   get isLoaded(): boolean {
@@ -126,9 +131,10 @@ export class Phone {
       if (!this.#isHidden) this.#learner.start();
     } else if (wasOffline) this.#wake();
     if (wasOffline || view.state === 'away') this.reporter.doubt();
-    // The teacher has corrected a thing before the lesson knew of these photos.
-    const known = this.photos.filter(({ thing }) => view.things.includes(thing));
-    if (known.length < this.photos.length) this.#keep(known);
+    if (this.photos.some(({ thing, at }) => view.things[at] !== thing)) {
+      const kept = this.photos.filter(({ at }) => at in view.things);
+      this.#keep(kept.map((photo) => ({ ...photo, thing: view.things[photo.at]! })));
+    }
     if (view.may_cheat === 'none') this.#wish = 'quiet';
     if (this.cheats !== cheats || before === null) this.#cheat();
     this.#changed();
@@ -153,9 +159,10 @@ export class Phone {
 
   async add(thing: string, files: readonly Blob[]): Promise<void> {
     this.notice = null;
+    const at = this.view!.things.indexOf(thing);
     for (const file of files) {
       const jpeg = await shrunk(file);
-      const photo = jpeg && (await photoOf(thing, jpeg));
+      const photo = jpeg && (await photoOf(thing, at, jpeg));
       if (this.deleted !== null) return;
       if (this.photos.filter((each) => each.thing === thing).length >= MAX_PHOTOS) {
         this.notice = { thing, text: `${MAX_PHOTOS} photos are enough. Remove one to add another.` };

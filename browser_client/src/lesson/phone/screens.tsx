@@ -180,7 +180,7 @@ function Progress({ phone, view }: Props): JSX.Element {
           <b>{`${score.right} of ${score.of}`}</b> of your photos right
         </p>
       )}
-      <p>{`Sent: ${sent === 0 ? '0 kB' : byteSize(sent * view.update_bytes)}. Your photos: 0 kB.`}</p>
+      <p>{`Sent: ${sent === 0 ? '0 kB' : byteSize(sent * view.update_bytes)}. Photos sent: 0.`}</p>
       <p class="soft">Keep this page open.</p>
     </section>
   );

@@ -80,6 +80,7 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
     void follow('lesson/phone', seat.token, PhoneView, { onView: (view) => phone.onView(view), onError }, signal);
   };
   document.addEventListener('visibilitychange', () => {
+    if (!document.hidden && phone.isStuck) return location.reload();
     phone.setHidden(document.hidden);
     if (!document.hidden && phone.deleted === null) followAfresh();
   });

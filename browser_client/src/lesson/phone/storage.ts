@@ -3,7 +3,8 @@
  * the tab while the camera is open.
  */
 import { fromBase64 } from '../../schemas/bytes';
-import { type Check, flag, list, optional, parseJson, record, text } from '../../schemas/checks';
+import { type Check, flag, integer, list, optional, parseJson, record, text } from '../../schemas/checks';
+import { MOST_THINGS } from '../../schemas/generated/lesson';
 
 const SEAT = 'fedbus.lesson.seat';
 const PHOTOS = 'fedbus.lesson.photos';
@@ -19,18 +20,20 @@ export interface KeptSeat {
 const KeptSeat = record({ code: text(), token: text(), hasPhotos: optional(flag) });
 const KeptPhotos = record({
   code: text(),
-  photos: list(record({ thing: text(), base64: text(null, MAX_CHARACTERS) })),
+  photos: list(record({ thing: text(), at: integer(0, MOST_THINGS), base64: text(null, MAX_CHARACTERS) })),
 });
 
 export interface Photo {
   readonly thing: string;
+  /** The place of the thing in the lesson's list, which stays if the teacher corrects its name. */
+  readonly at: number;
   readonly jpeg: Blob;
   readonly base64: string;
 }
 
-export async function photoOf(thing: string, jpeg: Blob): Promise<Photo> {
+export async function photoOf(thing: string, at: number, jpeg: Blob): Promise<Photo> {
   const characters = Array.from(new Uint8Array(await jpeg.arrayBuffer()), (byte) => String.fromCharCode(byte));
-  return { thing, jpeg, base64: btoa(characters.join('')) };
+  return { thing, at, jpeg, base64: btoa(characters.join('')) };
 }
 
 export const keptSeat = (): KeptSeat | null => read(() => localStorage.getItem(SEAT), KeptSeat);
@@ -48,7 +51,7 @@ export function keptPhotos({ code }: KeptSeat): readonly Photo[] {
 
 export function keepPhotos({ code, token }: KeptSeat, all: readonly Photo[]): void {
   if (keptSeat()?.token === token) keepSeat({ code, token, hasPhotos: all.length > 0 });
-  const photos = all.map(({ thing, base64 }) => ({ thing, base64 }));
+  const photos = all.map(({ thing, at, base64 }) => ({ thing, at, base64 }));
   attempt(() => sessionStorage.setItem(PHOTOS, JSON.stringify({ code, photos })));
 }
 

@@ -7,6 +7,7 @@ import { GatewayError, readAnswer } from '../../gateway/answers';
 import { anything } from '../../schemas/checks';
 import type { Deleted } from '../../schemas/generated/lesson';
 import { DialogButton, type Lesson, Screen } from './parts';
+import { damageOf } from './story';
 
 const MODEL_FILE = 'our-model.html';
 const MODEL_TIMEOUT_MS = 60_000;
@@ -44,6 +45,7 @@ export const End = ({ view }: Lesson): JSX.Element => (
 
 export function EndButtons({
   view,
+  since,
   api,
   attempt,
   send,
@@ -51,6 +53,9 @@ export function EndButtons({
   onEnded,
 }: Lesson & { onEnded: () => void }): JSX.Element {
   const [kept, setKept] = useState<'no' | 'saving' | 'yes'>('no');
+  const advice = damageOf(view.rounds, since)?.isHarmed
+    ? 'The cheating has harmed this model. Repair it in step 5 before you keep it.'
+    : 'The model is one file that works offline.';
   const save = async (): Promise<void> => {
     const lost = (): never => {
       throw new GatewayError('unreachable', 'The lesson cannot be reached.');
@@ -75,7 +80,7 @@ export function EndButtons({
   return (
     <>
       <p class="soft" role="status">
-        {kept === 'yes' ? `Look for ${MODEL_FILE} in your downloads.` : 'The model is one file that works offline.'}
+        {kept === 'yes' ? `Look for ${MODEL_FILE} in your downloads.` : advice}
       </p>
       <button type="button" class="quiet" disabled={kept === 'saving'} onClick={() => void keep()}>
         Keep the model

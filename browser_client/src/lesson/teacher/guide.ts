@@ -92,7 +92,7 @@ function linesOf(view: TeacherView, since: number): Guide {
         const say = 'The model is a program that learns from examples. So far it can only guess. Let us teach it.';
         return lines('The model knows nothing yet', say, ONCE);
       }
-      return trained < ENOUGH_ROUNDS || view.training === 'on'
+      return trained < ENOUGH_ROUNDS
         ? lines(
             'Our class trains one model',
             'In a round, each phone improves the model with its photos and sends only the change. The laptop takes the average.',
@@ -133,16 +133,22 @@ function cheatingLines(view: TeacherView, since: number): Guide {
       'What if somebody cheats?',
       'Nobody can check your photos. The laptop will now pick saboteurs in secret. Hide your screen, and keep a straight face!',
       action(`Choose ${quantity(saboteurs, 'saboteurs')}`, ...orders),
+      FINISH,
     );
   }
   const damage = damageOf(rounds, since);
   const numbers = damage ? `Before the cheating ${percent(damage.before)} were right, now ${percent(damage.now)}.` : '';
   if (cheating === 'quiet') {
     if (firstWith(rounds, 'quiet', since) < 0) {
-      const say = 'The saboteurs’ phones now teach the model wrong names. What will happen to the right answers?';
+      const say =
+        since > 0 && rounds.length > since
+          ? 'No saboteur took part in that round. Everybody, wake your phone and keep the page open.'
+          : 'The saboteurs’ phones now teach the model wrong names. What will happen to the right answers?';
       return lines(`${quantity(saboteurs, 'saboteurs')} among us`, say, ONCE, SHOUT, HONEST);
     }
-    const question = damage?.isHarmed ? 'Could they do even more harm?' : 'How could so few outweigh all the others?';
+    const question = damage?.isHarmed
+      ? 'Could they do even more harm?'
+      : 'They are too few. What could they do to be heard?';
     const title = damage && !damage.isHarmed ? 'Wrong names do little harm' : 'The saboteurs teach wrong names';
     return lines(title, `${numbers} ${question}`, SHOUT, HONEST);
   }
@@ -150,7 +156,7 @@ function cheatingLines(view: TeacherView, since: number): Guide {
   if (loudRounds === 0) {
     return lines(
       `${shouting} of ${quantity(saboteurs, 'saboteurs')} ${shouting === 1 ? 'shouts' : 'shout'}`,
-      `Everybody, tap on your phone. Saboteurs, secretly press “Shout”: it makes your change ${view.loudness} times as big.`,
+      `Everybody, wake your phone and tap on it. Saboteurs, secretly press “Shout”: it makes your change ${view.loudness} times as big. We go on when one shouts.`,
       shouting > 0 ? ONCE : action(ONCE.label),
       HONEST,
     );

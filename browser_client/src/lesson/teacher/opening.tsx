@@ -60,7 +60,7 @@ export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => 
             </button>
           )}
         </div>
-        {view.test_photos.length > 0 && <p>Saving the things removes your test photos.</p>}
+        {isOpen && <p>A corrected name keeps its photos. Adding or removing a thing removes your test photos.</p>}
         {view.addresses.length === 0 && <Unreachable />}
         <div class="buttons">
           {isOpen && (

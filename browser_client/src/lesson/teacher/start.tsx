@@ -140,7 +140,7 @@ function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JS
           <b>Say</b> <span>{say}</span>
         </p>
         <div class="buttons">
-          {(step === 'join' || step === 'photos') && view.rounds.length <= 1 && !view.photos.some(Boolean) && (
+          {(step === 'join' || step === 'photos') && (
             <button type="button" class="quiet" onClick={props.onRename}>
               Change the things
             </button>

@@ -7,7 +7,7 @@ export type Score = RoundResult & { readonly round: number; readonly share: numb
 /** Return the rounds with a count. Phones report one by one, so the newest round counts once most have done so. */
 export const scoresOf = (rounds: readonly RoundResult[]): readonly Score[] =>
   rounds.flatMap((result, round) => {
-    const awaited = round === rounds.length - 1 ? (rounds[round - 1]?.of ?? 0) / 2 : 0;
+    const awaited = round === rounds.length - 1 ? Math.max(...rounds.slice(-4).map(({ of }) => of)) / 2 : 0;
     return result.of > 0 && result.of >= awaited ? [{ ...result, round, share: result.right / result.of }] : [];
   });
 
@@ -36,7 +36,7 @@ export function marksOf(rounds: readonly RoundResult[], since: number): readonly
   return marks.filter(({ round }) => round >= Math.max(1, since)).sort((a, b) => a.round - b.round);
 }
 
-/** The share of right answers that a model must lose before the page calls it harmed. */
+/** The share of right answers that a model must lose before the page calls it harmed. One photo is never enough. */
 const HARM = 0.1;
 
 /** The shares of right answers before the cheating, at their lowest since then, and now. */
@@ -56,6 +56,6 @@ export function damageOf(rounds: readonly RoundResult[], since: number): Damage 
   const after = scores.filter(({ round }) => round >= start).map(({ share }) => share);
   const [now, lowest] = [after.at(-1), Math.min(...after)];
   if (before === undefined || now === undefined) return null;
-  const harms = (share: number): boolean => before - share > HARM + 1e-9;
+  const harms = (share: number): boolean => before - share > Math.max(HARM, 1 / scores.at(-1)!.of) + 1e-9;
   return { before, lowest, now, wasHarmed: harms(lowest), isHarmed: harms(now) };
 }

@@ -50,14 +50,16 @@ def test_a_full_lesson_has_different_animals_and_gives_away_only_a_seat_without_
         room.seat("later", NOW, CHOICE)
 
 
-def test_things_can_be_corrected_until_a_phone_has_a_photo() -> None:
+def test_only_names_can_be_corrected_once_a_phone_has_a_photo() -> None:
     room, (phone,) = class_of(1, PhoneReport(photos=(0, 0), is_loaded=True))
     with pytest.raises(LessonError, match="same name"):
         room.open(("Cup", "cup"), ANY_REF, model())
     room.open(("cup", "pen", "key"), ANY_REF, model())
     room.take_report(phone, PhoneReport(photos=(0, 1, 0), is_loaded=True))
-    with pytest.raises(LessonError, match="have photos"):
-        room.open(("cup", "pen"), ANY_REF, model())
+    room.check_things(("cup", "pencil", "key"))
+    for things in (("cup", "pen"), ("pen", "cup", "key")):
+        with pytest.raises(LessonError, match="only correct names"):
+            room.check_things(things)
 
 
 @pytest.mark.parametrize(
