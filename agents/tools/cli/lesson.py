@@ -18,7 +18,6 @@ from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.lesson import model_folder
 from fedbus.agents.tools.lesson.messages import Deleted
-from fedbus.agents.tools.lesson.service import serve_lessons
 from fedbus.bus.broker.server import check_port_free
 from fedbus.bus.errors import PortTakenError
 from fedbus.bus.process.logs import configure
@@ -52,6 +51,9 @@ def lesson(
     if prepare:
         console.print(f"The model is in {folder}. With a copy of it: fedbus lesson --model FOLDER", soft_wrap=True)
         return
+    # Import it here, because it loads a web server and a runtime, which the help does not need.
+    from fedbus.agents.tools.lesson.service import serve_lessons
+
     configure("lesson", level=logging.WARNING)
 
     def on_ready(link: str, deleted: Deleted | None) -> None:
