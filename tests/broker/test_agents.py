@@ -80,7 +80,13 @@ async def test_a_run_goes_from_its_start_to_its_end(nats: EmbeddedServer, bus: B
     np.testing.assert_allclose(model - parent, 0.01, atol=1e-6)
 
 
-@pytest.mark.parametrize("strategy", strategies_for_any_model())
+@pytest.mark.parametrize(
+    "strategy",
+    [
+        pytest.param(name, marks=[] if name in ("fedavg", "fedadam", "multi-krum", "scaffold") else pytest.mark.large)
+        for name in strategies_for_any_model()
+    ],
+)
 async def test_every_strategy_makes_the_models_that_its_ledger_and_its_replay_give(
     nats: EmbeddedServer, bus: Bus, unique_run: str, strategy: str
 ) -> None:

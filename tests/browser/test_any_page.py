@@ -218,6 +218,7 @@ async def test_node_imports_the_package_and_is_told_to_use_a_browser(client_page
 KEPT = "caches.open('fedbus-pages').then((cache) => cache.keys()).then((keys) => keys.map(({ url }) => url))"
 
 
+@pytest.mark.large
 async def test_the_service_worker_isolates_a_page_and_keeps_it_for_offline_use(
     school: School, chromium: Browser
 ) -> None:

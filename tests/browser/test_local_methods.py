@@ -76,9 +76,8 @@ def config_of(method: str) -> RunConfig:
     return plain.model_copy(update=changes)
 
 
-@pytest.mark.parametrize(
-    "method", [pytest.param(method, marks=[] if method == "scaffold" else pytest.mark.large) for method in METHODS]
-)
+@pytest.mark.large
+@pytest.mark.parametrize("method", METHODS)
 async def test_a_tab_and_a_native_client_get_the_model_of_the_simulation(
     system: System, chromium: Browser, tmp_path: Path, method: str
 ) -> None:

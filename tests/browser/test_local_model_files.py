@@ -64,6 +64,7 @@ def assert_complete(progress: list[dict[str, int]]) -> None:
     assert {report["total"] for report in progress} == {loaded[-1]}
 
 
+@pytest.mark.large
 async def test_a_second_load_needs_only_the_manifest_unless_the_cache_is_off(server: Server, chromium: Browser) -> None:
     async with server.page(chromium) as page:
         requests, results = [], []

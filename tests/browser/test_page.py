@@ -257,6 +257,7 @@ async def test_a_wrong_token_is_reported_and_not_retried(system: System, context
         await expect(page.locator("#refused-token")).to_contain_text("fedbus dashboard")
 
 
+@pytest.mark.large
 async def test_a_newer_tab_with_the_same_name_takes_over(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "client=tab-1&autostart=1") as older:
         await state(older, "waiting")

@@ -110,6 +110,7 @@ async def assert_accessible(page: Page) -> None:
     assert await page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
+@pytest.mark.large
 async def test_a_protected_run_without_noise_has_the_models_of_the_plain_run(
     setup: Setup, context: BrowserContext
 ) -> None:

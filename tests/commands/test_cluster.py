@@ -10,12 +10,13 @@ from fedbus.bus.client import Bus
 from tests.commands.conftest import Shell
 
 
+@pytest.mark.chaos
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize(
     ("words", "ready"),
     [
         (("broker",), "fedbus commands in this folder connect to it automatically"),
-        pytest.param(("up", "--port", "0"), "Start a run in another terminal", marks=pytest.mark.chaos),
+        (("up", "--port", "0"), "Start a run in another terminal"),
     ],
     ids=["broker", "up"],
 )

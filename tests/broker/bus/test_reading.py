@@ -136,6 +136,7 @@ async def test_a_reader_survives_the_loss_of_its_consumer(
         assert await waiting == [4]
 
 
+@pytest.mark.large
 async def test_a_worker_continues_if_its_consumer_is_deleted_repeatedly(
     bus: Bus, raw: JetStreamContext, unique_run: str
 ) -> None:

@@ -133,6 +133,7 @@ async def test_leaders_that_change_between_put_and_publish_change_nothing(
             assert await asyncio.gather(*(count_events(bus, unique_run) for bus in buses)) == [number] * 3
 
 
+@pytest.mark.large
 @pytest.mark.timeout(120)
 async def test_a_consumer_that_moves_to_another_broker_brings_every_event(
     cluster: EmbeddedCluster, unique_run: str
@@ -155,6 +156,7 @@ async def test_a_consumer_that_moves_to_another_broker_brings_every_event(
                     await delivery.ack()
 
 
+@pytest.mark.large
 @pytest.mark.asyncio(loop_scope="session")  # the loop of the proxies in ``torn``
 @pytest.mark.timeout(120)
 async def test_an_object_that_a_follower_lacks_is_waited_for(torn: Torn) -> None:

@@ -92,6 +92,7 @@ def test_a_new_recording_counts_and_not_a_damaged_one_under_another_label(tmp_pa
     assert RunRecordings(tmp_path).scores(run) is not None
 
 
+@pytest.mark.large
 @pytest.mark.parametrize("training", [{"ditto": 0.5}, {"personal": ["classifier"]}, {}])
 def test_the_users_are_measured_with_their_own_models_and_found_again(tmp_path: Path, training: dict[str, Any]):
     (run,) = runs_of(held_back=0.34, training={"learning_rate": 0.05, **training})
