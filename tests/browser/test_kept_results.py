@@ -92,7 +92,6 @@ async def test_a_second_tab_reuses_what_the_frozen_layers_computed_in_the_first(
     assert first["delta"] == second["delta"] == again["delta"]
 
 
-@pytest.mark.large
 async def test_results_survive_a_reload(context: BrowserContext, site: Site) -> None:
     page = await new_tab(context, site)
     assert await page.evaluate(KEEP, [{"a": [0.5, -2]}, ["a", "b"], None]) == [[0.5, -2], None]
