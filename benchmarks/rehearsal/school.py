@@ -20,7 +20,7 @@ Camera = Callable[[str, int, int], list[bytes]]
 """Returns JPEG photos for a thing's name, their count, and a phone's number."""
 HOST = "school.test"
 FLAG = f"--host-resolver-rules=MAP {HOST} 127.0.0.1"
-"""Chromium treats this host like a laptop in a school's network: plain HTTP is no secure context there."""
+"""Maps ``HOST`` to loopback. Unlike localhost, it is not a secure context, so pages behave as in a school."""
 WAIT_MS = 180_000
 """Timeout of each action. Thirty pages share the cores of one machine."""
 STRANGER = 1_000

@@ -46,8 +46,7 @@ def lesson(
         raise typer.BadParameter(
             f"{model} does not exist; to build the model there, add --prepare", param_hint="--model"
         )
-    if not model_folder.is_prepared(folder):
-        model_folder.prepare(folder, report=print_notice)
+    model_folder.prepare(folder, report=print_notice)
     if prepare:
         console.print(f"The model is in {folder}. With a copy of it: fedbus lesson --model FOLDER", soft_wrap=True)
         return

@@ -47,7 +47,7 @@ _LEVELS: tuple[Cheating, ...] = get_args(Cheating)
 
 
 class LessonError(FedbusError):
-    """The lesson cannot do this now. The message says why, and what to do."""
+    """A lesson rejects a request of the teacher or of a phone. The message has the reason and the next step."""
 
     code = "lesson"
 
@@ -114,7 +114,7 @@ class Classroom:
 
     Attributes:
         code: the digits with which phones join.
-        deleted: what was deleted at the end of the previous lesson.
+        deleted: the counts of the previous lesson's deleted data.
         artifacts: manifest of the model; None until the lesson is open.
         phones: by the ID of their token.
         models: the untrained model, and that of each round.

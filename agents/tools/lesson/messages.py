@@ -27,7 +27,7 @@ Step = Literal["join", "photos", "train", "try", "cheat", "end"]
 Training = Literal["stopped", "once", "on"]
 """Whether no further round starts, one does, or one after the other."""
 Cheating = Literal["none", "quiet", "loud"]
-"""Whether there are no saboteurs, they swap their labels, or they may also enlarge their updates."""
+"""``quiet``: saboteurs swap their labels. ``loud``: they may also scale up their updates."""
 PhoneState = Literal["away", "photos", "ready", "learning", "sent"]
 Count = Annotated[int, Field(ge=0)]
 Thing = Annotated[str, StringConstraints(strip_whitespace=True, min_length=1, max_length=MAX_THING_NAME)]
@@ -54,7 +54,7 @@ class OwnScore(Frozen):
 
 
 class PhoneReport(Frozen):
-    """Everything that a phone tells the lesson besides its updates. It replaces the phone's earlier report."""
+    """The status of a phone. Each report replaces the previous one."""
 
     photos: tuple[Annotated[int, Field(ge=0, le=MAX_PHOTOS)], ...] = Field(
         max_length=MOST_THINGS, description="number of photos of each thing"

@@ -31,11 +31,6 @@ def default_folder() -> Path:
     return cache_folder() / "lesson-model"
 
 
-def is_prepared(folder: Path) -> bool:
-    """Return whether a folder has undamaged artifacts for each number of things."""
-    return all(_has_artifacts(folder, things) for things in _FOLDERS)
-
-
 def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
     """Download the model, and build those of its artifacts that the folder lacks or that are damaged.
 

@@ -45,8 +45,6 @@ class Predictor:
 
     def guesses(self, weights: bytes, features: Mapping[str, Tensor]) -> dict[str, int]:
         """Return the class that the model with these trained parameters predicts for each photo."""
-        if not features:
-            return {}
         with self._lock:
             self._engine.begin(np.frombuffer(weights, np.float32), None)
             outputs = self._engine.predict(np.concatenate(list(features.values())))

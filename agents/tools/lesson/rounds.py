@@ -212,4 +212,6 @@ class Lesson:
         return await put_document(self._bus.objects, spec)
 
     async def _guesses(self, model: Model, features: dict[str, Tensor]) -> dict[str, int]:
+        if not features:
+            return {}
         return await asyncio.to_thread(self._predictor.guesses, await self._bus.objects.get(model.weights), features)

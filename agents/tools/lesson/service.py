@@ -34,14 +34,14 @@ async def serve_lessons(model: Path, host: str, port: int, on_ready: Callable[[s
 
     Args:
         model: the folder that ``model_folder.prepare`` has written.
-        on_ready: gets the teacher's link when a lesson can be opened, and what was deleted of the one before.
+        on_ready: called before each lesson, with the teacher's link and the counts of the previous one's deleted data.
 
     Raises:
         LessonError: the page is not built.
         FedbusError: see ``running_system`` and ``running_gateway``.
     """
     login = InstanceInfo(nats_url="", passwords=new_passwords())
-    # With a join token, a gateway on a loopback address asks for tokens too. Nobody gets this one.
+    # This unused join token makes the gateway require tokens on a loopback address too.
     settings = GatewaySettings(
         host=host,
         port=port,

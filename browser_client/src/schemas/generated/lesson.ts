@@ -105,7 +105,7 @@ export interface Joining { readonly code: string }
 /** How many of a phone's photos the model of a round gets right, by their true labels. */
 export interface OwnScore { readonly round: number; readonly right: number; readonly of: number }
 
-/** Everything that a phone tells the lesson besides its updates. */
+/** The status of a phone. */
 export interface PhoneReport {
   readonly photos: readonly number[];
   readonly is_loaded: boolean;

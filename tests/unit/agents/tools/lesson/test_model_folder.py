@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.lesson.model_folder import artifacts_for, is_prepared, prepare
+from fedbus.agents.tools.lesson.model_folder import artifacts_for, prepare
 from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.manifest import STEP, load_manifest
 
@@ -48,7 +48,6 @@ def test_without_internet_the_error_says_to_copy_a_folder(tmp_path: Path) -> Non
 @pytest.mark.parametrize("name", [".", "letter.txt"])
 def test_other_content_is_not_overwritten(name: str, tmp_path: Path) -> None:
     (tmp_path / "letter.txt").touch()
-    assert not is_prepared(tmp_path / name)
     with pytest.raises(ExportError, match="something else"):
         prepare(tmp_path / name, report=print)
 
@@ -73,10 +72,9 @@ def test_a_prepared_folder_can_be_copied_and_repaired(tmp_path: Path) -> None:
         assert not np.fromfile(folder / "trainable.f32", np.float32).any()
         assert sum(file.size for file in manifest.files_of(STEP).values()) < 12_000_000
     (artifacts_for(stick, 3) / "prefix.onnx").write_bytes(b"cut off")
-    assert not is_prepared(stick)
     with pytest.raises(ManifestError, match=r"no complete model.*prefix\.onnx"):
         artifacts_for(stick, 3)
     lines: list[str] = []
     prepare(stick, report=lines.append)
     assert lines[1:] == ["building the model for 3 things"]
-    assert is_prepared(stick)
+    prepare(stick, report=pytest.fail)
