@@ -32,6 +32,9 @@ os.environ["no_proxy"] = ",".join(
 )
 
 # Each HTTP client loads all certificates of the system, which takes 50 ms. The tests' servers need none of them.
+# ``tests.hub`` restores the machine's own setting. Worker processes inherit both variables.
+MACHINE_CERTIFICATES = "MACHINE_SSL_CERT_FILE"
+os.environ.setdefault(MACHINE_CERTIFICATES, os.environ.get("SSL_CERT_FILE", ""))
 os.environ["SSL_CERT_FILE"] = str(Path(__file__).parent / "one_certificate.pem")
 
 T = TypeVar("T")

@@ -17,7 +17,7 @@ from typing import Any
 
 import transformers
 from huggingface_hub import HfApi, hf_hub_download
-from huggingface_hub.errors import HFValidationError, RepositoryNotFoundError
+from huggingface_hub.errors import HfHubHTTPError, HFValidationError, RepositoryNotFoundError
 from tqdm.std import tqdm
 from transformers.utils import cached_file
 from transformers.utils.logging import disable_progress_bar, get_verbosity, set_verbosity, set_verbosity_error
@@ -121,14 +121,16 @@ def _is_cached(source: str, name: str) -> bool:
 def _ask_hub(source: str) -> None:
     try:
         HfApi().model_info(source, timeout=_TIMEOUT_S)
-    except (HFValidationError, RepositoryNotFoundError):
-        why = "the Hugging Face hub has no model of this name"
-    except Exception:
-        # Network failures have many exception types without a common base class.
-        why = "the Hugging Face hub could not be reached to look for a model of this name"
-    else:
-        return
-    raise ExportError(f"the folder {source!r} does not exist, and {why}", hint=_HINT)
+    except Exception as error:
+        if isinstance(error, HFValidationError | RepositoryNotFoundError):
+            why = "has no model of this name"
+        elif isinstance(error, HfHubHTTPError):
+            why = f"answers the request for a model of this name with status {error.response.status_code}"
+        else:
+            # Network failures have many exception types without a common base class.
+            why = f"could not be reached to look for a model of this name: {' '.join(str(error).split())}"
+        message = f"the folder {source!r} does not exist, and the Hugging Face hub {why}"
+        raise ExportError(message, hint=_HINT) from error
 
 
 def _download_weights(source: str, progress: Progress) -> None:
