@@ -206,6 +206,15 @@ def limited_protocols(
             # The library parses all received frames at once. Counting them afterwards would not limit that work.
             self.conn.recv_frame = receive_counted  # type: ignore[method-assign]
 
+        def pause_writing(self) -> None:
+            # Unlike later versions, uvicorn 0.49 would let ``send`` fill the memory for a peer that does not read.
+            self.writable.clear()
+            super().pause_writing()
+
+        def resume_writing(self) -> None:
+            self.writable.set()
+            super().resume_writing()
+
         def handle_ping(self) -> None:
             # The library writes pongs without waiting. A peer that pings and never reads would fill the memory.
             if self.transport.get_write_buffer_size() > MAX_UNREAD_BYTES:
@@ -238,6 +247,7 @@ def limited_protocols(
 
         def connection_lost(self, exc: Exception | None) -> None:
             evictions.remove(self.raw_transport)
+            self.writable.set()
             super().connection_lost(exc)
 
     return LimitedHttp if tls is None else LimitedHttps, LimitedWebSocket

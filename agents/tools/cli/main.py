@@ -78,6 +78,9 @@ LOGIN_VARIABLES = frozenset(
 
 This saves about a second."""
 
+_TyperError: type[Exception] = next(base for base in typer.BadParameter.__mro__ if base.__base__ is Exception)
+"""The base of typer's errors. Older versions of typer take it from click, and do not export it."""
+
 
 class WrongUsageError(FedbusError):
     """The command or one of its arguments does not exist; `--help` lists what there is.
@@ -143,7 +146,7 @@ def main() -> None:
         sys.exit(app(prog_name="fedbus", standalone_mode=False))
     except typer.Abort:
         sys.exit(130)
-    except typer.TyperException as error:
+    except _TyperError as error:
         message = getattr(error, "format_message", lambda: "")()
         context = getattr(error, "ctx", None)
         if message:
