@@ -5,10 +5,9 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest
+from fedbus.artifacts.missing_packages import missing_package
 from fedbus.artifacts.progress import Stage
-from fedbus.bus.process.installation import install_command
 from fedbus.data.dataset import load_dataset
 
 
@@ -48,8 +47,3 @@ def describe_suggested(manifest: ArtifactManifest, dataset: Path, out: Path) -> 
         f"{manifest.base.get(SUGGESTED)}",
         f"to train your own model instead: {shlex.join([*command, '--data', str(dataset), '-o', str(out)])}",
     )
-
-
-def missing_package(error: ModuleNotFoundError) -> ExportError:
-    """Return the error for a package that builds need and that is not installed."""
-    return ExportError(f"building artifacts needs the package {error.name}", hint=install_command("fedbus[export]"))

@@ -10,7 +10,6 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,7 @@ from transformers.utils import cached_file
 from transformers.utils.logging import disable_progress_bar, get_verbosity, set_verbosity, set_verbosity_error
 
 from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.missing_packages import missing_package, timm_advice
 from fedbus.artifacts.progress import Progress, Stage, repeating
 from fedbus.data.encodings import read_text
 from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, converted_tokenizer
@@ -81,9 +81,9 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
     except Exception as error:
         # transformers wraps the models of timm, but does not install this library.
         if isinstance(error, ImportError) and _TIMM in str(error) and find_spec(_TIMM) is None:
-            # timm needs torchvision, whose newest version would replace the installed torch.
-            hint = f"pip install {_TIMM} torch=={version('torch')}"
-            raise ExportError(f"{source!r} needs the package {_TIMM}", hint=hint) from None
+            raise ExportError(f"{source!r} needs the package {_TIMM}", hint=timm_advice()) from None
+        if isinstance(error, ModuleNotFoundError) and error.name is None and error.__cause__ is not None:
+            raise missing_package(error) from error
         # The libraries raise many unrelated exception types for damaged weights and configurations.
         raise ExportError(f"cannot load {source!r}: {' '.join(str(error).split())}", hint=_HINT) from error
     finally:

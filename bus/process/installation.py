@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib
-import json
 import re
 import shlex
 import sys
@@ -11,8 +10,6 @@ from importlib.machinery import PathFinder
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
 from pathlib import Path
 from types import ModuleType
-from urllib.parse import urlsplit
-from urllib.request import url2pathname
 
 from fedbus.bus.errors import FedbusError
 
@@ -42,9 +39,8 @@ def package(name: str, source: str) -> ModuleType:
 def install_command(requirement: str) -> str:
     """Return the shell command that installs a requirement into the environment of this fedbus.
 
-    No package index has this fedbus, so ``pip install 'fedbus[export]'`` would fail or install another package. An
-    editable checkout is installed again with the extra. Any other installation gets the packages of the extra, in the
-    versions that its metadata names. In a checkout that is not installed, the command is ``make setup-dev``.
+    No package index has this fedbus, so ``pip install 'fedbus[export]'`` would fail or install another package. The
+    command names the packages of the extra instead. In a checkout that is not installed, it is ``make setup-dev``.
 
     Args:
         requirement: a package such as ``pandas``, or an extra of fedbus such as ``fedbus[export]``.
@@ -56,21 +52,11 @@ def install_command(requirement: str) -> str:
         installed = distribution("fedbus")
     except PackageNotFoundError:
         return "make setup-dev"
-    if checkout := editable_checkout(installed):
-        return _pip("-e", f"{checkout}[{extra[1]}]")
     return _install(*requirements_of(installed, extra[1]))
 
 
-def editable_checkout(installed: Distribution) -> Path | None:
-    """Return the folder from which a distribution was installed as editable (PEP 610), or ``None``."""
-    origin = json.loads(installed.read_text("direct_url.json") or "{}")
-    if not origin.get("dir_info", {}).get("editable"):
-        return None
-    return Path(url2pathname(urlsplit(origin["url"]).path))
-
-
 def requirements_of(installed: Distribution, extra: str) -> list[str]:
-    """Return the requirements of an extra, such as ``torch==2.13.0``."""
+    """Return the requirements of an extra, such as ``torch>=2.13.0``."""
     packages = []
     for requirement in installed.requires or ():
         package, _, marker = requirement.partition(";")
@@ -83,13 +69,14 @@ def _install(*packages: str) -> str:
     # pipx leaves this file in each environment that it makes, and names the environment after the package.
     if (Path(sys.prefix) / "pipx_metadata.json").is_file():
         return shlex.join(["pipx", "inject", Path(sys.prefix).name, *packages])
-    return _pip(*packages)
+    return pip_command("install", *packages)
 
 
-def _pip(*arguments: str) -> str:
+def pip_command(action: str, *arguments: str) -> str:
+    """Return the shell command that runs ``install`` or ``uninstall`` in the environment of this fedbus."""
     # Search only ``sys.path``. ``importlib.util.find_spec`` would also call an import hook of setuptools, which changes
     # how this process imports distutils.
     if PathFinder.find_spec("pip") is None:
         # uv makes environments without pip.
-        return shlex.join(["uv", "pip", "install", "--python", sys.executable, *arguments])
-    return shlex.join([sys.executable, "-m", "pip", "install", *arguments])
+        return shlex.join(["uv", "pip", action, "--python", sys.executable, *arguments])
+    return shlex.join([sys.executable, "-m", "pip", action, *(["-y"] if action == "uninstall" else []), *arguments])

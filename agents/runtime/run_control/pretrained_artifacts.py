@@ -10,9 +10,9 @@ from typing import Final
 
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, STEP_HALF
+from fedbus.artifacts.missing_packages import missing_package
 from fedbus.artifacts.model_input import assumed_pixels
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
-from fedbus.artifacts.suggested_build import missing_package
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
 """Image classifier that commands and the dashboard suggest. It knows the 1,000 classes of ImageNet."""

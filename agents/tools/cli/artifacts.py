@@ -21,11 +21,12 @@ from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ArtifactManifest, BuildInfo, load_manifest
+from fedbus.artifacts.missing_packages import missing_package
 from fedbus.artifacts.model_input import assumed_pixels, form_of, quantity_of
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions, Option, parse_mode
 from fedbus.artifacts.progress import Stage
-from fedbus.artifacts.suggested_build import describe_suggested, missing_package
+from fedbus.artifacts.suggested_build import describe_suggested
 from fedbus.data.class_names import as_given, read_class_names
 from fedbus.data.dataset import load_dataset
 from fedbus.data.wording import first_of

@@ -16,8 +16,8 @@ from fedbus.agents.tools.lesson.messages import FEWEST_THINGS, MOST_THINGS
 from fedbus.agents.tools.lesson.recipe import head_loss
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
 from fedbus.artifacts.manifest import STEP, load_manifest
+from fedbus.artifacts.missing_packages import missing_package
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
-from fedbus.artifacts.suggested_build import missing_package
 
 _BUILD = "MobileNetV3 for lessons 1"
 """Name of the model in its artifacts. Increase the number if earlier folders no longer fit the recipe."""

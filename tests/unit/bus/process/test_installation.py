@@ -27,6 +27,8 @@ ORIGINS = {
     "wheel": {"url": "file:///tmp/fedbus-0.2-py3-none-any.whl", "archive_info": {}},
     "git": {"url": "https://git.example/fedbus", "vcs_info": {"vcs": "git", "commit_id": "1"}},
     "folder": {"url": "file:///tmp/fedbus", "dir_info": {}},
+    # Installing the checkout again would put onnxruntime over the training build of `make`.
+    "editable": {"url": "file:///tmp/fedbus", "dir_info": {"editable": True}},
 }
 
 
@@ -49,19 +51,11 @@ def install(folder: Path, monkeypatch: pytest.MonkeyPatch, origin: dict[str, obj
 
 
 @pytest.mark.parametrize("origin", ORIGINS)
-def test_an_installed_package_gets_the_pinned_requirements_of_the_extra(
+def test_an_installed_package_gets_the_requirements_of_the_extra(
     origin: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     install(tmp_path, monkeypatch, ORIGINS[origin])
     assert shlex.split(install_command("fedbus[export]")) == [sys.executable, "-m", "pip", "install", *EXPORT]
-
-
-def test_an_editable_checkout_is_installed_again_with_the_extra(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    install(tmp_path, monkeypatch, {"url": "file:///home/me/my%20fedbus", "dir_info": {"editable": True}})
-    command = [sys.executable, "-m", "pip", "install", "-e", "/home/me/my fedbus[wandb]"]
-    assert shlex.split(install_command("fedbus[wandb]")) == command
 
 
 def test_pipx_injects_the_requirements_into_its_environment(

@@ -1,0 +1,37 @@
+"""Explain why a package that builds need cannot be imported, with advice that keeps the installed torch."""
+
+from __future__ import annotations
+
+import traceback
+from importlib.metadata import version
+
+from fedbus.artifacts.errors import ExportError
+from fedbus.bus.process.installation import install_command, pip_command
+
+
+def missing_package(error: ModuleNotFoundError) -> ExportError:
+    """Return the error for a package that builds need and that is missing or does not load."""
+    cause: BaseException = error
+    # transformers raises a ModuleNotFoundError without a name for any failure of an import.
+    while cause.__cause__ is not None:
+        cause = cause.__cause__
+    if isinstance(cause, ModuleNotFoundError) and cause.name:
+        return ExportError(f"building artifacts needs the package {cause.name}", hint=install_command("fedbus[export]"))
+    packages = {frame.f_globals.get("__package__") for frame, _ in traceback.walk_tb(cause.__traceback__)}
+    if "torchvision" in packages:
+        return ExportError(
+            f"the installed torchvision does not load with torch {version('torch')}: {cause}",
+            hint=f"{pip_command('uninstall', 'torchvision')}; only models of timm need it, with {timm_advice()}",
+        )
+    return ExportError(f"a package that builds need does not load: {cause}", hint=install_command("fedbus[export]"))
+
+
+def timm_advice() -> str:
+    """Return how to install timm with the torchvision that was compiled for the installed torch."""
+    torch = f"torch=={version('torch')}"
+    install = pip_command("install", "timm", torch)
+    if "+" not in torch:
+        return install
+    # A build such as 2.13.0+cpu is not from PyPI, and PyPI's torchvision does not load with it.
+    fitting = pip_command("install", "--index-url", "INDEX", "torchvision", torch)
+    return f"{fitting} && {install}, where INDEX is the package index of PyTorch that this torch came from"
