@@ -7,16 +7,54 @@ onnxruntime's training build, and ``converted`` runs the same files without it.
 from __future__ import annotations
 
 import importlib.util
+import sys
+import sysconfig
+from importlib.metadata import Distribution
 from pathlib import Path
+
+from fedbus.bus.process.installation import pip_command
+
+ORDINARY_BUILD, TRAINING_BUILD = "onnxruntime", "onnxruntime-training-cpu"
+
+
+def installed_builds() -> list[Distribution]:
+    """Return the packages that have installed the folder ``onnxruntime``. Each overwrites files of the others."""
+    found = (Distribution.at(info) for folder in _folders() for info in folder.parent.glob("onnxruntime*.dist-info"))
+    return [package for package in found if "onnxruntime/__init__.py," in (package.read_text("RECORD") or "")]
+
+
+def repair_command(keep: str | None = None) -> str:
+    """Return the shell command that leaves one complete build of onnxruntime.
+
+    Args:
+        keep: the build to install. By default, it is an installed one that the user must have chosen, such as
+            ``onnxruntime-gpu``, or else the ordinary one.
+    """
+    builds = {build.name: f"{build.name}=={build.version}" for build in installed_builds()}
+    chosen = [builds[name] for name in sorted(builds) if name not in (ORDINARY_BUILD, TRAINING_BUILD)]
+    install = pip_command("install", keep or next(iter(chosen), builds.get(ORDINARY_BUILD, ORDINARY_BUILD)))
+    return f"{pip_command('uninstall', *sorted(builds))} && {install}" if builds else install
 
 
 def why_no_training_build() -> str | None:
-    """Return the reason why the training build is not available, or None if it is installed.
+    """Return why the training build is not available and how to get it, or None if it is available.
 
-    This does not import onnxruntime, whose ordinary package has the same import name.
+    This does not import onnxruntime, whose other builds have the same import name.
     """
-    package = importlib.util.find_spec("onnxruntime")
-    folders = package.submodule_search_locations if package is not None else None
-    if any((Path(folder) / "training").is_dir() for folder in folders or ()):
+    overwritten = any("training" in build.name and _is_overwritten(build) for build in installed_builds())
+    if not overwritten and any((folder / "training" / "__init__.py").is_file() for folder in _folders()):
         return None
-    return "onnxruntime-training-cpu is not installed; fedbus uses it only with Python 3.11 on x86-64 Linux"
+    problem = f"{TRAINING_BUILD} is {'overwritten by another build' if overwritten else 'not installed'}"
+    if (sys.version_info[:2], sysconfig.get_platform()) != ((3, 11), "linux-x86_64"):
+        return f"{problem}; fedbus uses it only with Python 3.11 on x86-64 Linux"
+    return f"{problem}; to replace onnxruntime with this build of 2024, run {repair_command(TRAINING_BUILD)}"
+
+
+def _folders() -> list[Path]:
+    package = importlib.util.find_spec("onnxruntime")
+    return [Path(folder) for folder in (package and package.submodule_search_locations) or ()]
+
+
+def _is_overwritten(build: Distribution) -> bool:
+    modules = [(Path(str(file.locate())), file.size) for file in build.files or () if "pybind11_state" in file.name]
+    return not modules or any(not path.is_file() or path.stat().st_size != size for path, size in modules)

@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.artifacts.engines import repair_command
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ArtifactManifest
 
@@ -22,6 +23,9 @@ if _absent:
 try:
     from onnxruntime import InferenceSession
     from onnxruntime.capi import _pybind_state as ort
+except ImportError as error:
+    # Uninstalling one of two builds deletes files of the other.
+    raise EngineError(f"onnxruntime is missing or damaged: {error}", hint=repair_command()) from error
 finally:
     if _absent:
         del sys.modules["torch"]

@@ -21,6 +21,7 @@ from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, BrokerDiscove
 from fedbus.agents.runtime.engines import choose
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
+from fedbus.artifacts.engines import installed_builds, repair_command
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.connect import UPGRADE, check_server_version
 from fedbus.bus.broker.connection import open_connection
@@ -76,7 +77,8 @@ def examine() -> Iterator[Finding]:
     version = ".".join(map(str, sys.version_info[:3]))
     fits = (3, 11) <= sys.version_info[:2] <= (3, 14)
     yield Finding("Python 3.11 to 3.14", fits, version, "apt-get install -y python3")
-    yield _imported("onnxruntime.capi._pybind_state", "for native clients and evaluation", "make setup")
+    yield _imported("onnxruntime.capi._pybind_state", "for native clients and evaluation", repair_command())
+    yield from _several_builds()
     yield _checked("native engine", _engine)
     yield _checked("nats-server", _nats_server)
     if os.environ.get("NATS_URL"):
@@ -92,6 +94,13 @@ def examine() -> Iterator[Finding]:
     for name, port in PORTS.items():
         yield _port(name, port)
     yield from _proxies()
+
+
+def _several_builds() -> Iterator[Finding]:
+    builds = sorted(f"{build.name} {build.version}" for build in installed_builds())
+    if len(builds) > 1:
+        result = f"{' and '.join(builds)} have overwritten each other's files"
+        yield Finding("a single build of onnxruntime", False, result, repair_command())
 
 
 def _nats_server() -> str:
