@@ -14,9 +14,12 @@ RUN npm run build
 FROM ${PYTHON_BASE} AS packages
 WORKDIR /build
 COPY pyproject.toml constraints.txt README.md LICENSE ./
+COPY .ci/requirements.py .ci/
 # Without a source there is nothing of fedbus itself to install but its command: a changed source fetches nothing again.
 RUN python -m venv --without-pip /opt/fedbus \
- && pip --python /opt/fedbus/bin/python install --no-cache-dir --disable-pip-version-check -c constraints.txt . \
+ && python .ci/requirements.py > requirements.txt \
+ && pip --python /opt/fedbus/bin/python install --no-cache-dir --disable-pip-version-check -c constraints.txt -r requirements.txt \
+ && pip --python /opt/fedbus/bin/python install --no-cache-dir --disable-pip-version-check --no-deps . \
  && find /opt/fedbus -type d \( -name tests -o -path '*/onnx/backend/test' \) -prune -exec rm -r {} +
 
 FROM ${PYTHON_BASE} AS fedbus

@@ -2,6 +2,8 @@
 # `make PYTHON=/path/to/python` makes the environment of another Python than the first that fits.
 VENV := .venv
 PY := $(VENV)/bin/python
+# pip would report that fedbus lacks onnxruntime where the training build takes its place.
+PIP_INSTALL := $(PY) -m pip install -q --disable-pip-version-check --no-warn-conflicts -c constraints.txt
 PAGE := browser_client
 # Where the machine has no Node, the environment has one.
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
@@ -9,7 +11,7 @@ export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 export PYTHONDONTWRITEBYTECODE :=
 PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-dev demo example table wheel client test test-docs test-large test-upgrade lint format docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-dev demo example table wheel client test test-docs test-large test-upgrade test-versions lint format docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
 
 help:           ## Say what can be made.
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
@@ -61,6 +63,9 @@ test-large: setup-dev  ## Pass the full-size cases (ViT-base, 346 MB), further w
 
 test-upgrade: setup-dev  ## Install each released version with pip, leave runs and logins behind, and upgrade it.
 	@$(PY) -m pytest -m upgrade $(ARGS)
+
+test-versions: $(VENV)/bin/uv  ## Pass quick tests with the oldest allowed packages, and with the newest on Python 3.14.
+	@sh .ci/versions.sh $(ARGS)
 
 lint: setup-dev  ## Check style, types and layers.
 	@$(VENV)/bin/ruff check .
@@ -118,8 +123,7 @@ load: setup-dev ## 500 clients at once for ten minutes, then 10,000 users in one
 containers: setup-dev  ## Build the images with buildah, run the services of compose.yaml from them, see that they stop.
 	@$(PY) docker/check.py $(ARGS)
 
-platforms: $(VENV)/installed  ## Resolve the dependencies for every Python and platform that fedbus is for.
-	@$(PY) -m pip install -q --disable-pip-version-check -c constraints.txt uv
+platforms: $(VENV)/bin/uv  ## Resolve the dependencies for every Python and platform that fedbus is for.
 	@sh .ci/platforms.sh
 
 clean:          ## Remove what was built (not runs/).
@@ -128,19 +132,30 @@ clean:          ## Remove what was built (not runs/).
 $(VENV)/bin/python:
 	@python=$$(sh .ci/needs.sh python) && "$$python" -m venv $(VENV)
 
-$(VENV)/installed: pyproject.toml constraints.txt | $(VENV)/bin/python
+# Installs the dependencies and the extras $(1). `pip install -e .` would bring a second onnxruntime (ADR 36).
+define install
+	@wrong=$$($(PY) .ci/requirements.py --wrong-builds) && { [ -z "$$wrong" ] || $(PY) -m pip uninstall -q -y $$wrong; }
+	@$(PY) .ci/requirements.py $(1) >$@.txt
+	@$(PIP_INSTALL) -r $@.txt
+endef
+
+$(VENV)/installed: pyproject.toml constraints.txt .ci/requirements.py | $(VENV)/bin/python
 	@echo "Installing Python packages into $(VENV), which takes some minutes the first time ..."
-	@$(PY) -m pip install -q --disable-pip-version-check -c constraints.txt -e .
+	$(call install)
+	@$(PIP_INSTALL) --no-deps -e .
 	@touch $@
 
 $(VENV)/installed-dev: $(VENV)/installed
 	@echo "Installing test tools and torch into $(VENV); that takes some minutes ..."
-	@$(PY) -m pip install -q --disable-pip-version-check -c constraints.txt -e '.[arrow,dev,docs,export,mlflow,otel,parquet,tensorboard,wandb]'
+	$(call install,arrow dev docs export mlflow otel parquet tensorboard wandb)
 	@touch $@
 
 $(VENV)/installed-fuzz: $(VENV)/installed-dev
-	@$(PY) -m pip install -q --disable-pip-version-check -c constraints.txt -e '.[fuzz]'
+	$(call install,fuzz)
 	@touch $@
+
+$(VENV)/bin/uv: | $(VENV)/bin/python
+	@$(PIP_INSTALL) uv
 
 $(PAGE)/node_modules/.package-lock.json: $(PAGE)/package.json $(PAGE)/package-lock.json | $(VENV)/bin/python
 	@sh .ci/needs.sh node

@@ -1,17 +1,17 @@
 #!/bin/sh
-# Resolves what fedbus installs, with all tests and torch, for every Python and platform that it is for, and prints which
+# Resolves what `make` installs, with all tests and torch, for every Python and platform that it is for, and prints which
 # onnxruntime each gets. It needs the network and installs nothing; exits 1 when one of them gets none, or two.
 set -eu
 cd "$(dirname "$0")/.."
 
 # onnxruntime's wheels for macOS begin there.
 export MACOSX_DEPLOYMENT_TARGET=14.0
+wanted=$(.venv/bin/python .ci/requirements.py dev docs export mlflow otel parquet tensorboard wandb)
 failed=0
 for platform in x86_64-manylinux_2_28 aarch64-manylinux_2_28 aarch64-apple-darwin; do
     for python in 3.11 3.12 3.13 3.14; do
         # nkeys alone has no wheel; it is Python only.
-        if found=$(.venv/bin/uv pip compile pyproject.toml --extra dev --extra docs --extra export --extra mlflow \
-            --extra otel --extra parquet --extra tensorboard --extra wandb -c constraints.txt \
+        if found=$(echo "$wanted" | .venv/bin/uv pip compile - -c constraints.txt \
             --only-binary :all: --no-binary nkeys --python-platform "$platform" --python-version "$python" \
             --quiet --no-header --no-annotate 2>&1); then
             found=$(echo "$found" | grep '^onnxruntime' || true)

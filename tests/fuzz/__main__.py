@@ -72,7 +72,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args(arguments)
     if importlib.util.find_spec("atheris") is None:
-        print("atheris is missing: pip install -e '.[fuzz]'", file=sys.stderr)
+        print("atheris is missing: make fuzz installs it", file=sys.stderr)
         return 2
     targets = [TARGETS[name] for name in options.target or TARGETS]
     shares = sum(target.share for target in targets)

@@ -1,0 +1,64 @@
+#!/bin/sh
+# Runs quick tests in two new environments without torch, and needs the network to install them:
+#
+#   oldest   the lower bounds of the dependencies in pyproject.toml, on the Python of .venv
+#   newest   the newest versions that pyproject.toml allows, on the newest Python that it allows
+#
+# Arguments replace the selection of tests: sh .ci/versions.sh tests/unit/data
+set -eu
+cd "$(dirname "$0")/.."
+
+NEWEST_PYTHON=3.14
+# These tests use nearly each dependency, and the private parts of nats-py, uvicorn, websockets and typer.
+[ $# -gt 0 ] || set -- \
+    tests/commands/test_simulate.py::test_a_simulation_and_a_live_run_end_with_the_same_model \
+    tests/unit/agents/tools/cli/test_options.py::test_the_help_names_every_command \
+    tests/unit/agents/tools/cli/test_options.py::test_a_wrong_argument_gets_one_clear_line \
+    tests/replay/test_replay.py::test_fedbus_replay_ends_with_the_recorded_models_digest \
+    tests/broker/bus/test_server_check.py \
+    tests/broker/gateway/test_http.py::test_health_and_metrics \
+    tests/broker/gateway/test_message_bounds.py \
+    tests/broker/gateway/test_socket_bounds.py::test_unusual_requests_are_refused_without_a_traceback \
+    tests/broker/gateway/test_tls_bounds.py \
+    tests/unit/agents/core/privacy/test_protected_rounds.py \
+    tests/unit/agents/labeller/test_openai_answers.py \
+    tests/unit/agents/tools/analysis/test_confusion_plot.py \
+    tests/unit/data/tables/test_formats.py \
+    tests/unit/data/test_duplicates.py \
+    tests/unit/data/test_image_files.py::test_photos_of_phones_are_read \
+    tests/unit/data/test_published_formats.py::test_arrays_are_read_from_npy_matlab_and_pickle_files \
+    tests/unit/data/test_published_formats.py::test_hdf5_is_read_or_converted
+
+uv="$PWD/.venv/bin/uv --quiet"
+folder=$(mktemp -d)
+trap 'rm -rf "$folder"' EXIT
+
+newest_python() {
+    if "python$NEWEST_PYTHON" -c '' 2>/dev/null; then
+        command -v "python$NEWEST_PYTHON"
+    elif command -v micromamba >/dev/null &&
+        micromamba create -q -y -p "$folder/python" -c conda-forge "python=$NEWEST_PYTHON" >&2; then
+        echo "$folder/python/bin/python"
+    else
+        echo "There is no python$NEWEST_PYTHON on PATH, and micromamba did not install one. Using the Python of .venv." >&2
+        echo .venv/bin/python
+    fi
+}
+
+# check NAME PYTHON REQUIREMENTS [ARGUMENTS OF PYTEST]
+check() {
+    name=$1 programs=$folder/$1/bin
+    $uv venv --python "$2" "$folder/$name"
+    $uv pip install --python "$programs/python" -r "$3" -r "$folder/tools.txt"
+    $uv pip install --python "$programs/python" --no-deps -e .
+    echo "== $name versions on $("$programs/python" --version)"
+    $uv pip freeze --python "$programs/python" --exclude-editable | paste -sd ' '
+    shift 3
+    # Packages warn of each other's deprecations, which Python does not show to users.
+    PATH="$programs:$PATH" "$programs/python" -m pytest -q -n 2 --dist loadfile -W ignore::DeprecationWarning "$@"
+}
+
+grep -iE '^(hypothesis|pytest|polars==)' constraints.txt >"$folder/tools.txt"
+.venv/bin/python .ci/requirements.py --oldest >"$folder/oldest.txt"
+check oldest .venv/bin/python "$folder/oldest.txt" "$@"
+check newest "$(newest_python)" pyproject.toml "$@"

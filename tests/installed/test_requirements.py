@@ -1,0 +1,59 @@
+"""The requirements of fedbus are ranges that admit the packages of a research environment, and the pins of `make`."""
+
+from __future__ import annotations
+
+import ast
+import sys
+import tomllib
+from importlib.metadata import packages_distributions
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from tests.installed.conftest import ROOT
+
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+EXTRAS = [line for lines in PROJECT["optional-dependencies"].values() for line in lines]
+REQUIREMENTS = [Requirement(line) for line in (*PROJECT["dependencies"], *EXTRAS)]
+RESEARCH = """
+numpy==2.2.6 pandas==2.2.3 torch==2.14.1 onnxruntime==1.32.0
+cryptography==50.0.0 httpx==0.28.1 protobuf==6.33.0 rich==14.0.0 starlette==1.3.1 typer==0.20.0 uvicorn==0.49.0
+"""
+"""An environment with flwr 1.42, whose narrow ranges decide the second line."""
+PINS = [line for line in (ROOT / "constraints.txt").read_text().splitlines() if not line.startswith("#")]
+
+
+@pytest.mark.parametrize("installed", [RESEARCH.split(), PINS], ids=["research", "constraints"])
+def test_pip_need_not_change_an_installed_package(installed: list[str]) -> None:
+    versions = {canonicalize_name(name): version for name, version in (line.split("==") for line in installed)}
+    wanted = [(each, versions.get(canonicalize_name(each.name))) for each in REQUIREMENTS]
+    assert [str(each) for each, version in wanted if version and version not in each.specifier] == []
+
+
+def test_each_dependency_has_a_lower_bound_and_each_requirement_a_pin() -> None:
+    assert [line for line in PROJECT["dependencies"] if ">=" not in line] == []
+    assert [str(each) for each in REQUIREMENTS if "==" in str(each.specifier)] == []
+    pinned = {canonicalize_name(line.split("==")[0]) for line in PINS}
+    assert {canonicalize_name(each.name) for each in REQUIREMENTS} <= pinned
+
+
+def test_pip_brings_only_the_maintained_onnxruntime() -> None:
+    assert [(each.name, each.marker) for each in REQUIREMENTS if "onnxruntime" in each.name] == [("onnxruntime", None)]
+
+
+def test_each_imported_package_is_declared() -> None:
+    imported = set()
+    for path in (path for name in ("agents", "artifacts", "bus", "data") for path in (ROOT / name).rglob("*.py")):
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.Import):
+                imported.update(alias.name.partition(".")[0] for alias in node.names)
+            elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
+                imported.add(node.module.partition(".")[0])
+    declared = {canonicalize_name(each.name) for each in REQUIREMENTS}
+    providers = packages_distributions()
+    # pydantic pins its core.
+    foreign = imported - sys.stdlib_module_names - {"fedbus", "pydantic_core"}
+    assert {
+        name for name in foreign if not declared & {*map(canonicalize_name, [name, *providers.get(name, ())])}
+    } == set()
