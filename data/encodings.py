@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import codecs
 import re
+import tomllib
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 _MARKS = (
     # The mark of UTF-32 begins with that of UTF-16.
@@ -27,6 +28,8 @@ _PEEKED = 100
 """Words with other letters than ASCII among which examples for a note are chosen."""
 _SHOWN = 40
 """Maximum characters of examples in a note."""
+MAX_TOML_DEPTH = 50
+"""Most levels of tables and lists in a TOML file. Settings have about five."""
 AS_UTF8 = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
 """Hint for a text in an unknown encoding."""
 
@@ -59,6 +62,18 @@ def read_text(path: Path) -> str:
     Raises OSError if the file cannot be read, and UnicodeError if it does not contain text.
     """
     return decode(path.read_bytes()).text
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Return the content of a TOML text. Raise ValueError if it is invalid, or too deeply nested for Python's stack."""
+    with suppress(RecursionError):
+        content = tomllib.loads(text)
+        level: list[Any] = [content]
+        for _ in range(MAX_TOML_DEPTH):
+            values = [value for outer in level for value in (outer.values() if isinstance(outer, dict) else outer)]
+            if not (level := [value for value in values if isinstance(value, dict | list)]):
+                return content
+    raise ValueError(f"it has more than {MAX_TOML_DEPTH} levels of tables and lists")
 
 
 def short_text(path: Path, most_bytes: int) -> str:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import math
 import re
-import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
@@ -28,7 +27,7 @@ from fedbus.agents.core.schemas.run_config import DEFAULT_LABEL_MODEL
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.encodings import read_text
+from fedbus.data.encodings import parse_toml, read_text
 
 _DATED = re.compile(r"-\d{4}-\d{2}-\d{2}$")
 _MILLION = 1_000_000
@@ -130,10 +129,10 @@ def read_models(path: Path | None = None) -> ModelTable:
         return shipped
     try:
         own = _table(read_text(path))
-    except (OSError, UnicodeError, tomllib.TOMLDecodeError) as error:
-        raise _unusable(path, str(error)) from None
     except ValidationError as error:
         raise _unusable(path, describe_error(error)) from None
+    except (OSError, ValueError) as error:
+        raise _unusable(path, str(error)) from None
     return ModelTable(models=shipped.models | own.models, shutdowns=shipped.shutdowns | own.shutdowns)
 
 
@@ -144,7 +143,7 @@ def _shipped() -> ModelTable:
 
 def _table(text: str) -> ModelTable:
     """Parse a table. An entry without a date or source gets those of the file."""
-    table = ModelTable.model_validate(tomllib.loads(text))
+    table = ModelTable.model_validate(parse_toml(text))
     return table.model_copy(update={"models": {name: _complete(facts, table) for name, facts in table.models.items()}})
 
 

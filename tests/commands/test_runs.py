@@ -157,6 +157,10 @@ def test_what_a_file_leaves_out_has_its_default(tmp_path: Path) -> None:
         ("[objects]\ndataset = 'x'", "dataset"),
         ("[sources]\nfolder = 'x'", "folder"),
         ("rounds", "not a valid TOML file"),
+        pytest.param(f"users = {'[' * 1_000}{']' * 1_000}", "more than 50 levels", id="nested lists"),
+        pytest.param(f"{'a.' * 50}a = 1", "more than 50 levels", id="nested tables"),
+        pytest.param(f"users = {'[' * 49}{']' * 49}", "valid integer", id="deepest allowed"),
+        pytest.param(f"users = {'1' * 5_000}", "not a valid TOML file", id="long number"),
     ],
 )
 def test_a_file_that_says_what_no_run_has_is_refused_in_words(text: str, said: str, tmp_path: Path) -> None:

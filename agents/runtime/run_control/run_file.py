@@ -7,7 +7,6 @@ adds the defaults of the model and the data. ``run_of_choices`` can put the sett
 from __future__ import annotations
 
 import json
-import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
@@ -34,7 +33,7 @@ from fedbus.agents.runtime.bundled_files import artifacts_folder, is_sample
 from fedbus.agents.runtime.run_control.run_setup import AnySources, RunObjects, RunSources
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
-from fedbus.data.encodings import read_text
+from fedbus.data.encodings import parse_toml, read_text
 
 _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
 # To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:
@@ -81,10 +80,10 @@ def read_toml(path: Path) -> dict[str, Any]:
         RunFileError: the file cannot be read, or is not valid.
     """
     try:
-        return tomllib.loads(read_text(path))
+        return parse_toml(read_text(path))
     except OSError as error:
         raise RunFileError(f"{path} cannot be read: {error.strerror or error}") from None
-    except (tomllib.TOMLDecodeError, UnicodeError) as error:
+    except ValueError as error:
         raise RunFileError(f"{path} is not a valid TOML file: {error}") from None
 
 
