@@ -13,7 +13,7 @@ import numpy as np
 
 from fedbus.data.errors import TableError, incomplete_table
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import quoted
+from fedbus.data.wording import listed, quoted
 
 _START = re.compile(r"(?:\s*%[^\n]*\n)*+\s*@relation\b", re.I)
 _QUOTED = r"""'(?:[^'\\]|\\.)*+'|"(?:[^"\\]|\\.)*+\""""
@@ -58,11 +58,16 @@ def read_arff(source: str, text: str) -> Table:
     _check_size(source, len(rows), len(attributes))
     # A sparse row leaves out zeros, and the first value of nominal attributes.
     cells = np.tile(np.array([(*values, "0")[0] for _, values in attributes], object), (len(rows), 1))
+    allowed = {index: {*values, ""} for index, (_, values) in enumerate(attributes) if values}
     for row, (number, line) in zip(cells, rows, strict=True):
         try:
             found = _row(_WEIGHT.sub("", line), len(attributes))
+            for index, cell in found.items() if allowed else ():
+                if index in allowed and cell not in allowed[index]:
+                    name, values = attributes[index]
+                    raise ValueError(f"{name} is {quoted(cell)}, but the header declares only {listed(values)}")
         except ValueError as error:
-            raise TableError(f"{source}, row {number}: {error}", hint="correct the row") from None
+            raise TableError(f"{source}, row {number}: {error}", hint="correct the row or the header") from None
         row[list(found)] = list(found.values())
     return Table(
         source,
@@ -103,7 +108,7 @@ def _header(source: str, lines: Iterator[tuple[int, str]]) -> tuple[list[_Attrib
                 hint="give each attribute its own name, and one of the types numeric, string, date or {a, b}",
             )
         name, type_ = _text(match["name"]), match["type"]
-        attributes[name] = _Attribute(name, tuple(_cells(type_[1 : type_.rindex("}")])) if type_[0] == "{" else ())
+        attributes[name] = _Attribute(name, tuple(_values(type_[1 : type_.rindex("}")])) if type_[0] == "{" else ())
     if not attributes:
         raise incomplete_table(source, "@attribute")
     *_, last = attributes.values()
@@ -113,10 +118,7 @@ def _header(source: str, lines: Iterator[tuple[int, str]]) -> tuple[list[_Attrib
 def _row(line: str, width: int) -> dict[int, str]:
     """Return the cells of a row by their column. Raise ValueError if the row does not fit `width` columns."""
     if not (line.startswith("{") and line.endswith("}")):
-        cells = _cells(line)
-        if len(cells) == 1 < width:
-            # Weka also accepts blanks and tabs as separators.
-            cells = [_text(cell) for cell in re.findall(rf"{_QUOTED}|\S+", line)]
+        cells = _values(line) if width > 1 else _cells(line)
         if len(cells) < width or any(cells[width:]):
             raise ValueError(f"{len(cells)} values, but the header has {width} attributes")
         return dict(enumerate(cells[:width]))
@@ -127,6 +129,12 @@ def _row(line: str, width: int) -> dict[int, str]:
             raise ValueError(f"{quoted(pairs[position:].strip())} does not begin with an index below {width}")
         found[int(match[1])], position = _text(match[2]), match.end()
     return found
+
+
+def _values(line: str) -> list[str]:
+    """Return the values between commas. Without commas, blanks and tabs separate them, as in Weka."""
+    cells = _cells(line)
+    return [_text(cell) for cell in re.findall(rf"{_QUOTED}|\S+", line)] if len(cells) == 1 else cells
 
 
 def _cells(line: str) -> list[str]:

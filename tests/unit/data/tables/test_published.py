@@ -142,11 +142,18 @@ def test_arff_has_names_nominal_values_quotes_and_sparse_rows(tmp_path: Path) ->
     assert [entry.source for entry in found.users.skipped] == ["row 15"]
 
 
+def test_blanks_separate_the_nominal_values_of_arff_if_there_are_no_commas(tmp_path: Path) -> None:
+    content = "@relation a\n@attribute a {x 'y z'}\n@attribute b {p q, r}\n@data\n{1 r}\n'y z',p q\n"
+    assert cells(read_table(written(tmp_path, "a.arff", content))) == {"a": ["x", "y z"], "b": ["r", "p q"]}
+
+
 @pytest.mark.parametrize(
     ("content", "reason"),
     [
         (ARFF + "1,2\n", "row 16: 2 values, but the header has 4 attributes"),
         (ARFF + "{4 1}\n", "row 16: '4 1' does not begin with an index below 4"),
+        (ARFF + "1,2,Olso,EU\n", "row 16: town is 'Olso', but the header declares only Oslo, New York"),
+        (ARFF + "{1 4}\n", "row 16: ward is '4', but the header declares only 1, 2, 3"),
         (ARFF.replace("NUMERIC", "relational"), "row 3: cannot read"),
         (ARFF.partition("@data")[0], "has no rows"),
         ("@relation a\n@data\n1\n", "has no @attribute"),
@@ -154,7 +161,7 @@ def test_arff_has_names_nominal_values_quotes_and_sparse_rows(tmp_path: Path) ->
         (f"1 1:1 {sparse.MAX_COLUMNS + 1}:1\n", "the maximum is 100,000 columns"),
         (f"1 1:1 {sparse.MAX_COLUMNS}:1\n" * 2_001, "200,000,000 cells"),
     ],
-    ids=range(8),
+    ids=range(10),
 )
 def test_a_malformed_or_huge_table_is_rejected_with_a_reason(content: str, reason: str, tmp_path: Path) -> None:
     with pytest.raises(TableError, match=reason):
