@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import json
 import os
 import re
@@ -24,6 +23,7 @@ from fedbus.bus.broker.leaf import DOMAIN, hub_config, site_config
 from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import ServerStartError, StoreLockedError, cannot_listen
+from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.files import remove_half_written, try_lock, write_private
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.payload import OPERATOR
@@ -36,8 +36,6 @@ LOCK_S = 0.5
 """Seconds to wait for a locked store, because the broker of a killed process may still be stopping."""
 _POLL_S = 0.02
 """Seconds between checks whether the store is unlocked or the broker is ready."""
-_PR_SET_PDEATHSIG = 1
-_LIBC = ctypes.CDLL(None) if sys.platform == "linux" else None
 
 
 @dataclass(frozen=True)
@@ -278,12 +276,6 @@ async def _start(store: Path, config: Path, lock: int, stderr: BinaryIO) -> asyn
             start_new_session=True,
             preexec_fn=die_with_parent,
         )
-
-
-def die_with_parent() -> None:
-    """Make the kernel kill this process when its parent ends for any reason (Linux only). For ``preexec_fn``."""
-    if _LIBC is not None:
-        _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 async def _wait_until_ready(process: asyncio.subprocess.Process, store: Path) -> int:

@@ -11,11 +11,13 @@ import zlib
 from collections.abc import Generator
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path, PurePosixPath, PureWindowsPath
 from typing import IO
 
 from fedbus.data.compression import MAX_RATIO
 from fedbus.data.errors import ArchiveError
+from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.wording import Progress, printable, quoted, short, size_text
 
 MAX_FILES = 200_000
@@ -61,6 +63,17 @@ def unpack(archive: Path, folder: Path, *, progress: Progress = lambda step, don
 
     Raises ArchiveError if the archive is damaged, encrypted or exceeds a limit, or if a file would be outside `folder`.
     """
+    try:
+        # Only the headers of an archive are kept in memory.
+        return read_in_child(partial(_unpack, folder=folder), archive, growth=0, progress=progress)
+    except OSError as error:
+        raise ArchiveError(
+            f"{printable(archive.name)} cannot be unpacked: {error.strerror or error}",
+            hint=f"if you trust it, {_YOURSELF}",
+        ) from error
+
+
+def _unpack(archive: Path, folder: Path, progress: Progress) -> Unpacked:
     name = printable(archive.name)
     read = _tar_entries if name.lower().endswith(_TAR) else _zip_entries
     left_out, has_files = [], False
@@ -85,8 +98,6 @@ def unpack(archive: Path, folder: Path, *, progress: Progress = lambda step, don
         raise ArchiveError(
             f"{name} is damaged or incomplete: {error}", hint="copy or download it again, or pack it again"
         ) from error
-    except OSError as error:
-        raise ArchiveError(f"{name} cannot be unpacked: {error.strerror or error}") from error
     if not has_files:
         raise ArchiveError(f"{name} has no files")
     return Unpacked(content_of(folder), tuple(left_out))

@@ -5,36 +5,33 @@ In a pickle, even numpy's functions are replaced, because numpy trusts the state
 
 from __future__ import annotations
 
+import bz2
 import gzip
-import io
 import json
+import lzma
 import math
 import pickle
-import pickletools
 import re
 import shlex
-import struct
-import warnings
 import zipfile
-import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Literal
+from typing import IO, Any, Literal
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.installation import install_command
 from fedbus.data.compression import MAX_RATIO
 from fedbus.data.encodings import beginning
 from fedbus.data.errors import SourceMissingError, TableError
+from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
+from fedbus.data.tables.table import check_shape
 from fedbus.data.wording import size_text
 
 Arrays = dict[str, NDArray[Any]]
-Format = Literal["NPZ", "NPY", "MATLAB", "HDF5", "PyTorch", "pickle"]
+Format = Literal["NPZ", "NPY", "MATLAB", "HDF5", "PyTorch", "pickle", "joblib"]
 
 MAX_BYTES = 20_000_000_000
 """Most bytes of a file's arrays, which have to fit into memory. The largest file of MedMNIST has 16 GB."""
@@ -42,15 +39,16 @@ HARMLESS_BYTES = 1_000_000_000
 """Bytes that a file's arrays may always have. Beyond them, they may be `MAX_RATIO` times as large as the file."""
 MAX_ARRAYS = 10_000
 """Most arrays and groups in a file. Datasets have a few, or a few for each user."""
-_ENDINGS: dict[str, Format] = {".npz": "NPZ", ".npy": "NPY", ".pt": "PyTorch", ".pth": "PyTorch"}
-_STARTS: dict[bytes, Format] = {b"\x93NUMPY": "NPY", b"MATLAB ": "MATLAB", b"\x89HDF\r\n": "HDF5"}
+_ENDINGS: dict[str, Format] = {".npz": "NPZ", ".npy": "NPY", ".pt": "PyTorch", ".pth": "PyTorch", ".joblib": "joblib"}
+_STARTS: dict[bytes, Format] = {b"\x93NUMPY": "NPY", b"MATLAB ": "MATLAB"}
+_HDF5 = b"\x89HDF\r\n"
 _PICKLE = re.compile(r".*\.(pkl|pickle)(\.gz)?")
+_PACKED: dict[bytes, Callable[..., Any]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
+_PEEK_BYTES = 1 << 20
+"""Bytes after an unknown object of a pickle that show whether joblib wrote it."""
+_PACKAGES = {"MATLAB": ["scipy.io"], "HDF5": ["h5py"], "PyTorch": ["torch"]}
 _OVERHEAD = 1_000
 """Bytes that each list or array counts besides its values, because converting it takes time."""
-_BLOCK = 1 << 14
-"""Packed bytes that are unpacked at a time. They grow at most a thousandfold."""
-MAX_STEPS = 20_000_000
-"""Most instructions of a pickle. An array takes about 30, and a list one for each value."""
 
 
 def array_format(path: Path) -> Format | None:
@@ -63,7 +61,16 @@ def array_format(path: Path) -> Format | None:
         start = beginning(path)
         if _PICKLE.fullmatch(path.name.lower()) or re.match(rb"\x80[\x02-\x05]", start):
             return "pickle"
-        return next((name for mark, name in _STARTS.items() if start.startswith(mark)), None)
+        if found := next((name for mark, name in _STARTS.items() if start.startswith(mark)), None):
+            return found
+        with path.open("rb") as stream:
+            # A block of the user's own bytes may precede HDF5. It has 512 bytes, or 1,024, or 2,048, and so on.
+            for offset in (0, *(1 << power for power in range(9, path.stat().st_size.bit_length()))):
+                stream.seek(offset)
+                if stream.read(len(_HDF5)) == _HDF5:
+                    return "HDF5"
+        # Version 4 has no mark, but begins with a small number of four bytes.
+        return "MATLAB" if path.suffix.lower() == ".mat" and b"\0\0" in start[:4] else None
     return None
 
 
@@ -77,28 +84,32 @@ def read_arrays(path: Path) -> Arrays:
     """
     format_ = array_format(path) or "NPZ"
     try:
-        found = _Collector(path)
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")
-            found.add("", _READERS[format_](path, found))
-    except _ForeignObjectError as error:
-        raise TableError(
-            f"cannot read {path}: the {format_} file has Python objects ({error}), and loading them can run any code",
-            hint=f"if you trust the file, {_conversion(path, format_, str(error))}",
-        ) from error
+        # A reader may hold the packed and the unpacked form of the arrays at the same time.
+        return read_in_child(_read, path, growth=2 * MAX_RATIO, packages=_PACKAGES.get(format_, ()))
     except ImportError as error:
+        # The child process starts faster without this module, which reads the metadata of packages.
+        from fedbus.bus.process.installation import install_command
+
         raise SourceMissingError(
             f"reading the {format_} file {path} needs {error.name}",
             hint=f"{install_command('fedbus[export]' if format_ == 'PyTorch' else str(error.name))}; or where "
             f"{error.name} is installed, {_conversion(path, format_)}",
         ) from error
-    except FedbusError:
-        raise
-    except Exception as error:
-        # For damaged files, these libraries raise nearly any exception.
+    except OSError as error:
         raise TableError(
-            f"cannot read {path} as {format_}: {str(error) or type(error).__name__}",
+            f"cannot read {path} as {format_}: {error}",
             hint="download it again, or write it with numpy.savez(FILE, x=..., y=...)",
+        ) from error
+
+
+def _read(path: Path) -> Arrays:
+    format_, found = array_format(path) or "NPZ", _Collector(path)
+    try:
+        found.add("", _READERS[format_](path, found))
+    except _ForeignObjectError as error:
+        raise TableError(
+            f"cannot read {path}: the {format_} file has Python objects ({error}), and loading them can run any code",
+            hint=f"if you trust the file, {_conversion(path, format_, str(error))}",
         ) from error
     return found.arrays
 
@@ -138,6 +149,7 @@ class _Collector:
         elif fields := (array := self._array(value)).dtype.names:
             self.add("", {field: array[field] for field in fields})
         elif array.ndim:
+            check_shape(self._path, name or "x", array.shape)
             self.arrays[name or "x"] = array
 
     def _array(self, value: Any) -> NDArray[Any]:
@@ -152,6 +164,7 @@ class _Collector:
             if all(isinstance(item, int | float) for item in value):
                 return np.array(value)
             if all(isinstance(item, str) for item in value):
+                self._spend(sum(map(len, value)))
                 return np.array(value, object)
             items = [self._array(item) for item in value]
             if len({item.shape for item in items}) > 1:
@@ -162,6 +175,8 @@ class _Collector:
             return np.array(plain if isinstance(plain, str | int | float) else None, object)
         self._spend(math.prod(value.shape) * value.dtype.itemsize)
         array = np.asarray(_dense(value))
+        if array.dtype.kind in "SUO":
+            check_shape(self._path, "an array of texts", array.shape)
         if array.dtype.kind in "SO":
             return self._array(array.tolist())
         return array.astype(object) if array.dtype.kind == "U" else array
@@ -208,12 +223,28 @@ def _read_numpy(path: Path, found: _Collector) -> Any:
 
 def _read_pickle(path: Path, found: _Collector) -> Any:
     found.check(path.stat().st_size)
-    if path.suffix.lower() == ".gz":
-        with gzip.open(path) as stream:
-            while stream.read(_BLOCK):
-                found.check(stream.tell())
-        return _load_pickle(gzip.decompress(path.read_bytes()))
-    return _load_pickle(path.read_bytes())
+    start = beginning(path)
+    # joblib compresses with zlib by default. No pickle begins with its first byte.
+    if start.startswith(b"\x78"):
+        _refuse_joblib(path, found)
+    stream: IO[bytes]
+    with next((open_ for mark, open_ in _PACKED.items() if start.startswith(mark)), open)(path, "rb") as stream:
+        try:
+            return _Unpickler(stream, encoding="latin-1").load()
+        except _ForeignObjectError:
+            # An object of another class, such as a data frame, may precede the first array.
+            end = stream.tell()
+            stream.seek(0)
+            if b"joblib.numpy_pickle" in stream.read(end + _PEEK_BYTES):
+                _refuse_joblib(path, found)
+            raise
+
+
+def _refuse_joblib(path: Path, found: _Collector) -> None:
+    raise TableError(
+        f"cannot read {path}: it is a file of joblib, and loading it with joblib can run any code",
+        hint=f"if you trust the file, {_conversion(path, 'joblib')}",
+    )
 
 
 def _read_torch(path: Path, found: _Collector) -> Any:
@@ -237,14 +268,15 @@ def _read_hdf5(path: Path, found: _Collector) -> Any:
     def visit(name: str, item: Any) -> None:
         if "pandas_type" in item.attrs:
             raise TableError(f"{path} is an HDF5 file of pandas", hint=_conversion(path, "HDF5", "pandas"))
-        # Links are not visited. Virtual and external arrays would read other files of this machine, too.
-        if isinstance(item, h5py.Dataset) and item.shape and not name.startswith("#"):
-            if item.is_virtual or item.external:
-                raise ValueError(f"the values of {name} are in other files")
-            found.add(name, item)
-            if "MATLAB_class" in item.attrs:
-                # MATLAB stores the axes in reverse order.
-                found.arrays[name] = found.arrays[name].T
+        # Links are not visited.
+        if name.startswith("#"):
+            return
+        if "MATLAB_class" not in item.attrs:
+            # The datasets below a sparse matrix of MATLAB are its parts.
+            if isinstance(item, h5py.Dataset) and item.shape and "MATLAB_sparse" not in item.parent.attrs:
+                found.add(name, _stored_here(item))
+        elif isinstance(item, h5py.Dataset) or "MATLAB_sparse" in item.attrs:
+            found.add(name, _matlab_value(item, found))
 
     with h5py.File(path, "r") as file:
         if "model_weights" in file or "layer_names" in file.attrs:
@@ -253,22 +285,48 @@ def _read_hdf5(path: Path, found: _Collector) -> Any:
     return {}
 
 
+def _stored_here(dataset: Any) -> Any:
+    """Return a dataset of HDF5. Raise ValueError if it would read other files of this machine."""
+    if dataset.is_virtual or dataset.external:
+        raise ValueError(f"the values of {dataset.name.lstrip('/')} are in other files")
+    return dataset
+
+
+def _matlab_value(item: Any, found: _Collector) -> Any:
+    """Return the value of a variable or a cell of MATLAB 7.3, which stores the axes in reverse order."""
+    import h5py
+    from scipy.sparse import csc_array
+
+    if "MATLAB_sparse" in item.attrs:
+        if not all(isinstance(item.get(part, getlink=True), h5py.HardLink) for part in item):
+            raise ValueError(f"the values of {item.name.lstrip('/')} are in other files")
+        # A matrix of zeros has only the starts of its columns.
+        data, rows, starts = (_stored_here(item[part])[()] if part in item else [] for part in ("data", "ir", "jc"))
+        return csc_array((data, rows, starts), shape=(int(item.attrs["MATLAB_sparse"]), len(starts) - 1))
+    kind = np.asarray(item.attrs.get("MATLAB_class", ""), "S")
+    if item.attrs.get("MATLAB_empty") or not isinstance(item, h5py.Dataset):
+        return "" if kind == b"char" else None
+    found.check(item.nbytes)
+    array = _stored_here(item)[()].T
+    if kind == b"char":
+        texts = [row.astype("<u2").tobytes().decode("utf-16-le", "replace") for row in array]
+        return texts[0] if len(texts) == 1 else texts
+    if kind != b"cell":
+        return array
+    cells = [_matlab_value(item.file[reference], found) for reference in array.flat]
+    cells = [cell.squeeze() if isinstance(cell, np.ndarray) else cell for cell in cells]
+    if len({np.shape(cell) for cell in cells}) > 1:
+        # Such cells hold descriptions of the data rather than examples.
+        return None
+    return np.fromiter(cells, object).reshape(array.shape).squeeze()
+
+
 def _read_matlab(path: Path, found: _Collector) -> Any:
     from scipy.io import loadmat
 
-    with path.open("rb") as stream:
-        header = stream.read(128)
-        if header.startswith(b"MATLAB 7.3"):
-            return _read_hdf5(path, found)
-        # Each variable has a type and a length. Type 15 is compressed.
-        size, order = path.stat().st_size, "<" if header.endswith(b"IM") else ">"
-        while len(tag := stream.read(8)) == 8:
-            kind, length = struct.unpack(f"{order}II", tag)
-            end, unpacker = stream.tell() + length, zlib.decompressobj()
-            while kind == 15 and (block := stream.read(min(_BLOCK, end - stream.tell()))):
-                size += len(unpacker.decompress(block))
-                found.check(size)
-            stream.seek(end)
+    if beginning(path).startswith(b"MATLAB 7.3"):
+        return _read_hdf5(path, found)
+    found.check(path.stat().st_size)
     return {name: value for name, value in loadmat(path, simplify_cells=True).items() if not name.startswith("__")}
 
 
@@ -279,6 +337,7 @@ _READERS = {
     "HDF5": _read_hdf5,
     "PyTorch": _read_torch,
     "pickle": _read_pickle,
+    "joblib": _refuse_joblib,
 }
 
 
@@ -289,8 +348,10 @@ class _ForeignObjectError(pickle.UnpicklingError):
 class _PickledArray:
     """A numpy array as a pickle describes it."""
 
-    def __init__(self, shape: Any = (), dtype: Any = None, fortran: Any = False, content: Any = b"") -> None:
-        self._state = (shape, dtype, fortran, content)
+    def __init__(
+        self, shape: Any = (), dtype: Any = None, fortran: Any = False, content: Any = b"", axes: Any = None
+    ) -> None:
+        self._state, self._axes = (shape, dtype, fortran, content), axes
 
     def __setstate__(self, state: tuple[Any, ...]) -> None:
         self._state = state[-4:]
@@ -307,7 +368,8 @@ class _PickledArray:
             return content
         if not isinstance(dtype, _PickledType):
             raise ValueError("an array has no type")
-        return np.frombuffer(_as_bytes(content), dtype.restore()).reshape(shape, order="F" if fortran else "C")
+        array = np.frombuffer(_as_bytes(content), dtype.restore()).reshape(shape, order="F" if fortran else "C")
+        return array if self._axes is None else array.transpose(self._axes)
 
 
 class _PickledType:
@@ -327,6 +389,8 @@ class _PickledType:
 
 
 class _Unpickler(pickle.Unpickler):
+    """Loads a pickle of Python 2 or 3, with a `_PickledArray` for each array."""
+
     def find_class(self, module: str, name: str) -> Any:
         # A pickle can set attributes of what this returns, so each call creates another function.
         match module.replace("numpy._core", "numpy.core"), name:
@@ -335,7 +399,9 @@ class _Unpickler(pickle.Unpickler):
             case "numpy.core.multiarray", "scalar":
                 return lambda dtype, content: _PickledArray((), dtype, False, content)
             case "numpy.core.numeric", "_frombuffer":
-                return lambda content, dtype, shape, order: _PickledArray(shape, dtype, order == "F", content)
+                return lambda data, dtype, shape, order, axes=None: _PickledArray(
+                    shape, dtype, order == "F", data, axes
+                )
             case "numpy", "dtype":
                 return lambda name, *_: _PickledType(name)
             case "_codecs", "encode":
@@ -344,20 +410,6 @@ class _Unpickler(pickle.Unpickler):
             case "collections", "OrderedDict":
                 return lambda: {}
         raise _ForeignObjectError(f"{module}.{name}")
-
-
-def _load_pickle(content: bytes) -> Any:
-    """Return the content of a pickle of Python 2 or 3, with a `_PickledArray` for each array.
-
-    Raises _ForeignObjectError if it has other objects, and various built-in exceptions if it is damaged or too large.
-    """
-    # Python reserves memory for any length or index that a pickle claims, so the claims are checked first.
-    for step, (instruction, argument, _) in enumerate(pickletools.genops(content)):
-        if step >= MAX_STEPS:
-            raise ValueError(f"it has more than {MAX_STEPS:,} single values")
-        if instruction.name.endswith(("PUT", "FRAME")) and int(argument or 0) > len(content):
-            raise ValueError("it is damaged")
-    return _Unpickler(io.BytesIO(content), encoding="latin-1").load()
 
 
 def _as_bytes(content: Any) -> Any:
@@ -377,7 +429,8 @@ def _conversion(path: Path, format_: Format, objects: str = "") -> str:
     file, is_frame = json.dumps(str(path), ensure_ascii=False), objects.startswith("pandas")
     out = f"{path.name.partition('.')[0]}-converted.{'csv' if is_frame else 'npz'}"
     target = json.dumps(out, ensure_ascii=False)
-    arrays = '(content.items() if hasattr(content, "items") else zip("xy", content))'
+    pair = 'zip("xy", [content] if hasattr(content, "shape") else content)'
+    arrays = f'(content.items() if hasattr(content, "items") else {pair})'
     save = f"np.savez({target}, **{{name: np.array(list(a)) for name, a in {arrays} if np.ndim(a)}})"
     match format_:
         case "NPZ":
@@ -388,6 +441,8 @@ def _conversion(path: Path, format_: Format, objects: str = "") -> str:
             imported, load = ", torch", f'torch.load({file}, map_location="cpu", weights_only={not objects})'
         case "pickle":
             imported, load = ", pandas", f"pandas.read_pickle({file})"
+        case "joblib":
+            imported, load = ", joblib", f"joblib.load({file})"
         case _ if is_frame:
             imported, load = ", pandas", f"pandas.read_hdf({file})"
         case _:

@@ -8,22 +8,25 @@ from __future__ import annotations
 
 import contextlib
 import json
-import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
 from fedbus.data.errors import TableError, importing, incomplete_table, reading
+from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.formats.layout import layout_of_cells, tidy_table
 from fedbus.data.formats.part_names import WHOLE, group_by_part
 from fedbus.data.tables.marks import is_index
-from fedbus.data.tables.table import Table, as_column, object_column
+from fedbus.data.tables.table import Table, as_column, check_shape, object_column
 from fedbus.data.wording import some_of
 
 _STATE, _FEATURES, _SPLITS = "state.json", "dataset_info.json", "dataset_dict.json"
+_GROWTH = 2_000
+"""Most bytes of memory for a byte of a file. Parquet stores a word in a few bits, and Python in about 60 bytes."""
 
 
 def read_spreadsheet(path: Path, *, sheet: str | None = None) -> Table:
@@ -31,15 +34,24 @@ def read_spreadsheet(path: Path, *, sheet: str | None = None) -> Table:
 
     Numbers, dates and truth values keep their type. Raises TableError if the file cannot be read or has no such sheet.
     """
+    read = partial(_spreadsheet, sheet=sheet)
+    return _in_child(read, path, "python_calamine", hint="open it and save it again as .xlsx or .csv")
+
+
+def _in_child(read: Callable[[Path], Table], path: Path, package: str, *, hint: str) -> Table:
+    """Return the table that a child process reads with a package. Raise TableError if that fails."""
+    with reading(path, TableError, OSError, hint=hint):
+        table = read_in_child(read, path, growth=_GROWTH, packages=[package])
+        for name, column in table.columns.items():
+            check_shape(path, name, column.shape)
+    return table
+
+
+def _spreadsheet(path: Path, sheet: str | None) -> Table:
     import python_calamine
 
     # The format is found in the content, because some files have the ending of another one.
-    hint = "open it and save it again as .xlsx or .csv"
-    with (
-        reading(path, TableError, python_calamine.CalamineError, OSError, ValueError, hint=hint),
-        path.open("rb") as stream,
-        python_calamine.CalamineWorkbook.from_filelike(stream) as book,
-    ):
+    with path.open("rb") as stream, python_calamine.CalamineWorkbook.from_filelike(stream) as book:
         visible = [
             found.name
             for found in book.sheets_metadata
@@ -78,13 +90,15 @@ def read_parquet(path: Path) -> Table:
     Raises SourceMissingError without polars, and TableError if the file cannot be read.
     """
     with importing("polars", "reading Parquet files", "parquet"):
-        import polars
-    with reading(
-        path, TableError, polars.exceptions.PolarsError, OSError, ValueError, hint="write the file again, or as CSV"
-    ):
-        frame = polars.read_parquet(path)
-        metadata = polars.read_parquet_metadata(path)
-        features = json.loads(metadata.get("huggingface", "{}")).get("info", {}).get("features", {})
+        return _in_child(_parquet, path, "polars", hint="write the file again, or as CSV")
+
+
+def _parquet(path: Path) -> Table:
+    import polars
+
+    frame = polars.read_parquet(path)
+    metadata = polars.read_parquet_metadata(path)
+    features = json.loads(metadata.get("huggingface", "{}")).get("info", {}).get("features", {})
     return Table(
         str(path),
         {column.name: _parquet_column(column) for column in frame},
@@ -135,37 +149,36 @@ def read_saved(folder: Path) -> dict[str, Table]:
 def _read_split(folder: Path) -> Table:
     features = _json(folder / _FEATURES).get("features") or {}
     files = [folder / file["filename"] for file in _json(folder / _STATE).get("_data_files", [])]
-    batches = [batch for file in files for batch in _batches(file)]
+    with importing("nanoarrow", "reading a folder saved by the library datasets", "arrow"):
+        tables = [_in_child(_arrow, file, "nanoarrow", hint="save the dataset again") for file in files]
+    batches = [table.columns for table in tables if table.columns]
     if not batches:
         raise TableError(f"{folder} has no rows")
-    columns = {name: np.concatenate([batch[name] for batch in batches]) for name in batches[0]}
+    with reading(folder, TableError, KeyError, ValueError, hint="save the dataset again"):
+        columns = _joined(batches)
     pixels = {name: column.astype(np.uint8) for name, column in columns.items() if _is_pixels(features.get(name))}
     return Table(str(folder), {**columns, **pixels}, classes=_class_names(features))
 
 
-def _batches(file: Path) -> Iterator[dict[str, Any]]:
-    """Yield the record batches of an Arrow stream, as arrays by column.
+def _arrow(file: Path) -> Table:
+    """Return the columns of an Arrow stream. nanoarrow needs a fiftieth of pyarrow's disk space."""
+    import nanoarrow
 
-    nanoarrow needs a fiftieth of pyarrow's disk space. But a damaged file can crash the process: with nanoarrow 0.9.0,
-    about one in 1,600 files with one changed byte did. So read only trusted files.
-    """
-    with importing("nanoarrow", "reading a folder saved by the library datasets", "arrow"):
-        import nanoarrow
-    with (
-        reading(file, TableError, OSError, ValueError, RuntimeError, hint="save the dataset again"),
-        nanoarrow.ArrayStream.from_path(str(file)) as stream,
-    ):
-        for batch in stream:
-            names = [column.name for column in batch.schema.fields]
-            yield {name: _arrow_column(batch.child(index)) for index, name in enumerate(names)}
+    with nanoarrow.ArrayStream.from_path(str(file)) as stream:
+        batches = [
+            {column.name: _arrow_column(batch.child(index)) for index, column in enumerate(batch.schema.fields)}
+            for batch in stream
+        ]
+    return Table(str(file), _joined(batches) if batches else {})
+
+
+def _joined(batches: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    return {name: np.concatenate([batch[name] for batch in batches]) for name in batches[0]}
 
 
 def _arrow_column(column: Any) -> Any:
-    with warnings.catch_warnings():
-        # `datasets` saves arrays of two and more axes as extension types. nanoarrow warns that it reads them as lists,
-        # which the code below converts.
-        warnings.simplefilter("ignore")
-        values = column.to_pylist()
+    # `datasets` saves arrays of two and more axes as extension types, which nanoarrow reads as lists.
+    values = column.to_pylist()
     if values and isinstance(values[0], int | float | list):
         with contextlib.suppress(ValueError, TypeError):
             return np.array(values)

@@ -18,6 +18,7 @@ from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples, with_classes
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.arrays import array_format
+from fedbus.data.formats.child_process import one_child
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
@@ -86,6 +87,7 @@ def read_earlier(path: Path) -> Earlier:
     return Earlier(manifest_, manifest_.table, manifest_.scaling)
 
 
+@one_child()
 def read_parts(
     source: Path, options: SourceOptions, *, leave_out: Path | None = None, note: Note = lambda sentence: None
 ) -> Mapping[str, Part]:

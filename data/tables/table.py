@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from datetime import date, datetime
 from functools import cached_property
 from itertools import compress
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -22,6 +23,8 @@ from fedbus.data.wording import listed, some_of
 
 _SIMILAR = 0.6
 """Smallest similarity of a misspelt name to that of a column, so that one letter of three may differ."""
+HARMLESS_LENGTH, LENGTH_PER_BYTE = 1_000_000, 10
+"""Rows, or values in a row, that any file may have, and further ones for each byte. Real data need a bit for each."""
 
 
 @dataclass(frozen=True)
@@ -247,6 +250,20 @@ def join_columns(parts: Sequence[NDArray[Any]]) -> NDArray[Any]:
     if len(kinds) > 1 or len({part.shape[1:] for part in parts}) > 1:
         return as_column([cell for part in parts for cell in part.tolist()])
     return np.concatenate(parts)
+
+
+def check_shape(path: Path, name: str, shape: Sequence[int]) -> None:
+    """Raise TableError if an array has more rows, or more values in a row, than a file of this size can describe.
+
+    Preparing takes time and memory for each of them, even if the array takes none, as with the shape [10**10, 0].
+    """
+    most = HARMLESS_LENGTH + LENGTH_PER_BYTE * path.stat().st_size
+    if max(*shape[:1], math.prod(filter(None, shape[1:])), 0) > most:
+        raise TableError(
+            f"{path}: {name} has the shape {list(shape)}, but a file of this size may have at most {most:,} rows, and "
+            "as many values in a row",
+            hint="if the shape is right, save the data without compression",
+        )
 
 
 def as_column(cells: Sequence[Any]) -> NDArray[Any]:

@@ -10,6 +10,7 @@ import atheris
 with atheris.instrument_imports(include=["fedbus"]):
     from tests.fuzz.targets import TARGETS, refused
 
+from fedbus.data.formats.child_process import one_child
 from tests.fuzz.mutate import mutated
 
 
@@ -26,7 +27,8 @@ def main() -> None:
         return mutated(rng.choice(seeds) if rng.random() < 0.2 else data, rng, seeds)[:max_size]
 
     atheris.Setup(sys.argv, lambda data: refused(target, data), custom_mutator=mutate)
-    atheris.Fuzz()
+    with one_child():
+        atheris.Fuzz()
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from fedbus.data.formats.child_process import one_child
 from tests.fuzz.mutate import mutated
 from tests.fuzz.targets import TARGETS, Target, refused
 
@@ -36,7 +37,8 @@ def test_any_bytes_are_taken_or_refused_with_a_typed_error(target: Target) -> No
     def check(data: bytes) -> None:
         refused(target, data)
 
-    check()
+    with one_child():
+        check()
 
 
 @pytest.mark.parametrize("path", FOUND, ids=lambda path: f"{path.parent.name}-{path.name[:14]}")

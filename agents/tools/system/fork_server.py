@@ -29,8 +29,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import NoReturn
 
-from fedbus.bus.broker.server import die_with_parent
 from fedbus.bus.process import crash_points
+from fedbus.bus.process.children import die_with_parent
 
 PRELOADED = (
     "fedbus.agents.aggregator.service",

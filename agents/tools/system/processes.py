@@ -22,8 +22,8 @@ from typing import Protocol
 
 from fedbus.agents.tools.system.fork_server import LaunchRequest
 from fedbus.agents.tools.system.settings import SystemSettings
-from fedbus.bus.broker.server import die_with_parent
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.tasks import background, raise_first
 
 log = logging.getLogger(__name__)

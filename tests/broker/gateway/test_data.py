@@ -24,6 +24,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.dataset import load_dataset
 from tests.broker.gateway.conftest import JOIN, Gateway, granted, reading, serving
+from tests.unit.data.test_child_process import DEEP_KEY
 
 PREPARED_S = 300.0
 """Seconds to start the process that prepares data, which imports pandas and torch, and to build a small model."""
@@ -96,6 +97,12 @@ async def test_a_table_is_uploaded_and_prepared(page: httpx.AsyncClient) -> None
     assert "nothing" in failed["problem"]["message"]
     assert (await page.post(f"{path}/delete", json={})).status_code == 200
     assert "[data_unknown]" in (await page.get(path)).text
+
+
+async def test_an_upload_that_crashes_its_reader_is_refused_with_the_cause(page: httpx.AsyncClient) -> None:
+    problem = (await prepared(page, await upload(page, "keys.pkl", DEEP_KEY)))["problem"]
+    assert problem["code"] == "table_unusable"
+    assert problem["message"].startswith("cannot read keys.pkl as pickle: its reader crashed")
 
 
 def photos() -> bytes:

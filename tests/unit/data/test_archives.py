@@ -16,6 +16,7 @@ import pytest
 from fedbus.data.errors import ArchiveError
 from fedbus.data.formats import archives
 from fedbus.data.formats.archives import unpack
+from fedbus.data.formats.child_process import one_child
 
 
 def packed(path: Path, files: dict[str, bytes], *, method: int = zipfile.ZIP_DEFLATED) -> Path:
@@ -23,6 +24,11 @@ def packed(path: Path, files: dict[str, bytes], *, method: int = zipfile.ZIP_DEF
         for name, content in files.items():
             archive.writestr(name, content)
     return path
+
+
+def unpack_here(archive: Path, folder: Path) -> None:
+    """Unpack in this process, because a child process does not have the limits that a test has changed."""
+    archives._unpack(archive, folder, lambda step, done, total: None)
 
 
 def with_flags(archive: bytes, flags: bytes) -> bytes:
@@ -95,15 +101,15 @@ def test_limits_and_passwords_are_checked_before_anything_is_written(
     with monkeypatch.context() as patched:
         patched.setattr(archives, "MAX_FILES", 1)
         with pytest.raises(ArchiveError, match="has 2 files; at most 1 are allowed"):
-            unpack(path, tmp_path / "out")
+            unpack_here(path, tmp_path / "out")
     with monkeypatch.context() as patched:
         patched.setattr(archives, "MAX_BYTES", 39_999)
         with pytest.raises(ArchiveError, match=r"has 0\.0 MB when unpacked"):
-            unpack(path, tmp_path / "out")
+            unpack_here(path, tmp_path / "out")
     unpack(path, tmp_path / "small")
     monkeypatch.setattr(archives, "HARMLESS_BYTES", 1_000)
     with pytest.raises(ArchiveError, match="made to fill disks"):
-        unpack(path, tmp_path / "out")
+        unpack_here(path, tmp_path / "out")
     path.write_bytes(with_flags(path.read_bytes(), b"\1\0"))
     with pytest.raises(ArchiveError, match="protected by a password"):
         unpack(path, tmp_path / "out")
@@ -117,6 +123,7 @@ def test_a_file_that_is_also_a_folder_is_refused(tmp_path: Path) -> None:
             unpack(path, tmp_path / str(index))
 
 
+@one_child()
 def test_damaged_archives_give_an_error_that_says_so(tmp_path: Path) -> None:
     whole = packed(tmp_path / "whole.zip", {f"photos/{n}.txt": bytes(range(n, 200)) * 3 for n in range(8)}).read_bytes()
     path, draw, messages = tmp_path / "a.zip", random.Random(0), []
@@ -149,6 +156,7 @@ def tar_of(path: Path, *names: str, kind: bytes = tarfile.REGTYPE) -> Path:
     return path
 
 
+@one_child()
 def test_a_tar_file_is_unpacked_with_the_same_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path, out = tmp_path / "a.tar.gz", tmp_path / "out"
     assert archives.is_archive(tar_of(path, "./data/neg/1"))
@@ -156,11 +164,11 @@ def test_a_tar_file_is_unpacked_with_the_same_limits(tmp_path: Path, monkeypatch
     with monkeypatch.context() as patched:
         patched.setattr(archives, "MAX_FILES", 1)
         with pytest.raises(ArchiveError, match="at least 2 files"):
-            unpack(path, out)
+            unpack_here(path, out)
     with monkeypatch.context() as patched:
         patched.setattr(archives, "MAX_BYTES", 5)
         with pytest.raises(ArchiveError, match="when unpacked"):
-            unpack(path, out)
+            unpack_here(path, out)
     path.write_bytes(path.read_bytes()[:-8] + bytes(8))
     with pytest.raises(ArchiveError, match="damaged"):
         unpack(path, out)

@@ -7,20 +7,27 @@ import pickletools
 import shlex
 import struct
 import sys
+import zlib
+from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
 import pandas
 import pytest
 from scipy.io import savemat
+from scipy.sparse import csc_array
 
 import fedbus
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, SourceMissingError, TableError
 from fedbus.data.formats import arrays as array_files
+from fedbus.data.formats.arrays import read_arrays
+from fedbus.data.formats.child_process import one_child
 from fedbus.data.preparing.options import Preparation
+from tests.unit.data.packages import hide_package
 from tests.unit.data.pictures import picture, save
 
 X = np.random.default_rng(0).integers(0, 256, (12, 32, 32, 3), dtype=np.uint8)
@@ -31,6 +38,12 @@ PARTS = {"x_train": X[:8], "y_train": Y[:8], "x_test": X[8:], "y_test": Y[8:]}
 @pytest.fixture(autouse=True)
 def _in_own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def _one_child() -> Iterator[None]:
+    with one_child():
+        yield
 
 
 def new(name: str) -> Path:
@@ -59,11 +72,10 @@ def as_python_2(content: Any) -> bytes:
     return bytes(changed).replace(b"numpy._core", b"numpy.core")
 
 
-def convert(source: str, error: type[Exception] = TableError, undo: Any = lambda: None) -> str:
+def convert(source: str, error: type[Exception] = TableError) -> str:
     """Run the program in the hint for a source, and return the file that it writes."""
     with pytest.raises(error) as caught:
         prepared(source)
-    undo()
     (program,) = shlex.split(caught.value.hint.partition("python -c ")[2])
     exec(program, {})
     return next(Path().glob("*-converted.*")).name
@@ -92,6 +104,7 @@ def test_files_that_belong_together_row_by_row_become_one_table() -> None:
         prepared("har")
 
 
+@pytest.mark.usefixtures("_one_child")
 def test_the_test_arrays_of_an_npz_file_are_held_out() -> None:
     np.savez("keras.npz", **PARTS)
     assert_images(prepared("keras.npz"), range(8), range(8, 12))
@@ -113,6 +126,7 @@ def test_labels_may_be_one_hot_but_an_image_has_only_one() -> None:
         prepared("chest.npz")
 
 
+@pytest.mark.usefixtures("_one_child")
 def test_cifar_is_read_in_both_editions() -> None:
     planes, names = np.moveaxis(X, -1, 1).reshape(12, -1), ["ship", "cat"]
     for name, rows in (("data_batch_1", slice(4)), ("data_batch_2", slice(4, 8)), ("test_batch", slice(8, 12))):
@@ -142,6 +156,7 @@ def test_mnist_is_found_in_the_root_folder_of_torchvision() -> None:
     assert list(map(len, prepared("root"))) == [4, 2]
 
 
+@pytest.mark.usefixtures("_one_child")
 def test_arrays_are_read_from_npy_matlab_and_pickle_files() -> None:
     for name, array in PARTS.items():
         np.save(new(f"npy/{name}.npy"), array)
@@ -164,14 +179,13 @@ def test_hdf5_is_read_or_converted(monkeypatch: pytest.MonkeyPatch) -> None:
         with h5py.File(new(f"cats/{part}_cats.h5"), "w") as file:
             file.update({f"{part}_set_{name}": PARTS[f"{name}_{part}"] for name in "xy"}, list_classes=[b"no", b"cat"])
     assert_images(prepared("cats"), range(8), range(8, 12), names=["no", "cat"])
-    monkeypatch.setitem(sys.modules, "h5py", None)
-    converted = convert(
-        "cats/train_cats.h5", SourceMissingError, lambda: monkeypatch.setitem(sys.modules, "h5py", h5py)
-    )
+    hide_package("h5py", Path.cwd(), monkeypatch)
+    converted = convert("cats/train_cats.h5", SourceMissingError)
     assert_images(prepared(converted), range(8), names=["no", "cat"])
 
 
 @pytest.mark.large
+@pytest.mark.usefixtures("_one_child")
 def test_tensors_are_read_and_datasets_of_pytorch_are_converted() -> None:
     torch = pytest.importorskip("torch")
     pair = (torch.tensor(X), torch.tensor(Y))
@@ -179,6 +193,75 @@ def test_tensors_are_read_and_datasets_of_pytorch_are_converted() -> None:
     assert_images(prepared("pair.pt"), range(12))
     torch.save(torch.utils.data.TensorDataset(*pair), "dataset.pt")
     assert_images(prepared(convert("dataset.pt")), range(12))
+
+
+@pytest.mark.usefixtures("_one_child")
+def test_pickles_with_transposed_arrays_and_those_of_python_2_are_read() -> None:
+    planes = np.ascontiguousarray(np.moveaxis(X, -1, 1))
+    Path("a.pkl").write_bytes(pickle.dumps((planes.transpose(0, 2, 3, 1), Y), 5))
+    assert_images(prepared("a.pkl"), range(12))
+    # Python 2 writes protocol 0 by default, with the bytes of arrays as escapes in a string.
+    array = b"cnumpy.core.multiarray\n_reconstruct\n(cnumpy\nndarray\n(I0\ntS'b'\ntR(I1\n(I1\ntcnumpy\ndtype\n"
+    state = b"(S'f4'\nI0\nI1\ntR(I3\nS'<'\nNNNI-1\nI-1\nI0\ntbI00\nS'\\x00\\x00\\xc0?'\ntb."
+    Path("a.pkl").write_bytes(array + state)
+    assert read_arrays(Path("a.pkl"))["x"].tolist() == [1.5]
+
+
+@pytest.mark.usefixtures("_one_child")
+def test_a_file_of_joblib_is_named_and_converted(monkeypatch: pytest.MonkeyPatch) -> None:
+    # joblib writes this object in place of an array, and the array's bytes after it.
+    content = b"\x80\x04}\x8c\x01x\x8c\x13joblib.numpy_pickle\x8c\x11NumpyArrayWrapper\x93)\x81}b\x05\xff"
+    monkeypatch.setitem(sys.modules, "joblib", SimpleNamespace(load=lambda file: (X, Y)))
+    for name, pack in (("a.pkl", bytes), ("a.pkl", zlib.compress), ("a.pkl", gzip.compress), ("a.joblib", bytes)):
+        Path(name).write_bytes(pack(content))
+        with pytest.raises(TableError, match="it is a file of joblib"):
+            prepared(name)
+    assert_images(prepared(convert("a.pkl")), range(12))
+
+
+@pytest.mark.usefixtures("_one_child")
+def test_hdf5_with_a_user_block_and_matlab_4_are_read() -> None:
+    h5py = pytest.importorskip("h5py")
+    for size in (512, 8192):
+        with h5py.File("a.h5", "w", userblock_size=size) as file:
+            file.update(x=X, y=Y)
+        assert_images(prepared("a.h5"), range(12))
+    savemat("a.mat", {"x": [[1.5, 2], [3, 4]], "y": ["cat", "dog"]}, format="4")
+    (dataset,) = prepared("a.mat", standardise=False)
+    found = {entry.label: dataset.examples[at].tolist() for at, entry in enumerate(dataset.manifest.images)}
+    assert found == {"cat": [1.5, 2], "dog": [3, 4]}
+
+
+def test_matlab_7_3_has_cells_texts_and_sparse_matrices() -> None:
+    h5py = pytest.importorskip("h5py")
+    matrix = csc_array([[0, 1.5], [2, 0], [0, 0]])
+    with h5py.File("a.mat", "w", userblock_size=512) as file:
+
+        def write(name: str, value: Any) -> Any:
+            if isinstance(value, list):
+                cells = [write(f"#refs#/{name}{at}", cell) for at, cell in enumerate(value)]
+                kind, array = "cell", np.array([cells], h5py.ref_dtype)
+            elif isinstance(value, str):
+                kind, array = "char", np.frombuffer(value.encode("utf-16-le"), "<u2")[:, None]
+            else:
+                kind, array = "double", np.atleast_2d(value).T
+            file.create_dataset(name, data=array).attrs["MATLAB_class"] = np.bytes_(kind)
+            return file[name].ref
+
+        variables = {"y": ["cat", "Bär", "cat"], "ids": [7, 8, 9], "images": [*X[:3]], "about": ["a", Y], "by": "me"}
+        for name, value in variables.items():
+            write(name, value)
+        sparse = file.create_group("x")
+        sparse.update(data=matrix.data, ir=matrix.indices.astype("u8"), jc=matrix.indptr.astype("u8"))
+        sparse.attrs.update(MATLAB_class=np.bytes_("double"), MATLAB_sparse=np.uint64(3))
+    with open("a.mat", "r+b") as stream:
+        stream.write(b"MATLAB 7.3 MAT-file")
+    assert {name: array.tolist() for name, array in read_arrays(Path("a.mat")).items()} == {
+        "x": [[0, 1.5], [2, 0], [0, 0]],
+        "y": ["cat", "Bär", "cat"],
+        "ids": [7, 8, 9],
+        "images": X[:3].tolist(),
+    }
 
 
 def test_a_pickle_runs_no_code() -> None:
@@ -201,7 +284,7 @@ def test_the_command_in_the_hint_converts_python_objects() -> None:
     assert prepared(convert("frame.pkl"))[0].manifest.classes == ("a", "b")
 
 
-@pytest.mark.parametrize("name", ["a.npz", "a.pkl.gz", "a.mat", "repeated.pkl"])
+@pytest.mark.parametrize("name", ["a.npz", "a.pkl.gz", "a.mat", "repeated.pkl", "texts.pkl"])
 def test_a_file_that_unpacks_to_far_too_much_is_refused(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(array_files, "HARMLESS_BYTES", 1_000_000)
     arrays = {"x": np.zeros((2, 200_000)), "y": Y[:2]}
@@ -209,8 +292,9 @@ def test_a_file_that_unpacks_to_far_too_much_is_refused(name: str, monkeypatch: 
     savemat("a.mat", arrays, do_compression=True)
     Path("a.pkl.gz").write_bytes(gzip.compress(pickle.dumps(arrays)))
     Path("repeated.pkl").write_bytes(pickle.dumps({"x": [[[[0] * 100] * 100] * 100] * 100}))
+    Path("texts.pkl").write_bytes(pickle.dumps({"x": ["a" * 2_000] * 2_000}))
     with pytest.raises(TableError, match="would unpack to more than"):
-        prepared(name)
+        array_files._read(Path(name))
 
 
 def test_folders_of_images_for_training_and_test_stay_apart() -> None:

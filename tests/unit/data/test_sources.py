@@ -17,6 +17,7 @@ from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.sources import examples_of, read_source, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.samples import fashion_vectors, python_text
+from tests.unit.data.packages import hide_package
 from tests.unit.data.pictures import picture, save
 
 SAVED = Path(__file__).parents[2] / "vectors" / "saved"
@@ -69,8 +70,10 @@ def test_a_saved_dataset_with_a_damaged_file_is_rejected(tmp_path: Path) -> None
         read_source(tmp_path / "cut", SourceOptions())
 
 
-def test_the_error_without_nanoarrow_names_the_extra_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(__import__("sys").modules, "nanoarrow", None)
+def test_the_error_without_nanoarrow_names_the_extra_to_install(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hide_package("nanoarrow", tmp_path, monkeypatch)
     with pytest.raises(SourceMissingError) as caught:
         read_source(SAVED / "text", SourceOptions())
     assert "arrow" in caught.value.hint

@@ -14,7 +14,9 @@ import pytest
 from fedbus.data.errors import SourceMissingError, TableError
 from fedbus.data.examples import Examples, write_examples
 from fedbus.data.formats.arrays import read_arrays
+from fedbus.data.formats.child_process import one_child
 from fedbus.data.formats.table_files import read_table
+from tests.unit.data.packages import hide_package
 from tests.unit.data.tables.prepared import prepared
 
 RECORDS = [{"age": 30, "town": "Ulm", "label": 0}, {"age": 41.5, "town": "Bern", "label": 1}]
@@ -156,7 +158,7 @@ def test_parquet_files_are_read_with_polars(tmp_path: Path, monkeypatch: pytest.
     table = read_table(path)
     assert np.array_equal(table.columns["age"], [30, np.nan, 41], equal_nan=True)
     assert table.columns["town"].tolist() == ["Ulm", None, "Bern"]
-    monkeypatch.setitem(__import__("sys").modules, "polars", None)
+    hide_package("polars", tmp_path, monkeypatch)
     with pytest.raises(SourceMissingError) as caught:
         read_table(path)
     assert "polars" in caught.value.message
@@ -175,6 +177,7 @@ def test_lists_of_numbers_in_cells_are_images_or_vectors(tmp_path: Path) -> None
     assert prepared(f"label,wave\n{waves}", tmp_path).users.values.shape == (4, 9)
 
 
+@one_child()
 def test_arrays_of_an_npz_file_become_vectors_or_images(tmp_path: Path) -> None:
     path = tmp_path / "x.npz"
     x = np.arange(24).reshape(4, 2, 3)
@@ -199,6 +202,7 @@ def test_arrays_of_an_npz_file_become_vectors_or_images(tmp_path: Path) -> None:
         prepared(path, tmp_path)
 
 
+@one_child()
 def test_malformed_npz_files_are_rejected(tmp_path: Path) -> None:
     path = tmp_path / "x.npz"
     np.savez(path, x=np.zeros((3, 2)), y=np.zeros(2))

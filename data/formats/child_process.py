@@ -1,0 +1,212 @@
+"""Run the readers of other libraries in a child process, so that a file which crashes or stalls one only fails itself.
+
+The child is a new Python process. A fork is unsafe in a program with threads, and `multiprocessing` would run the
+user's script again. The parent watches the child's resident memory, because macOS enforces no limit on memory, and
+PyTorch and polars reserve far more addresses than they use.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import pickle
+import resource
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
+from importlib import import_module
+from pathlib import Path
+from typing import Any, TypeVar, cast
+
+import psutil
+
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.children import die_with_parent
+from fedbus.data.wording import Progress, short, size_text
+
+T = TypeVar("T")
+MEMORY_BYTES = 1_000_000_000
+"""Memory that reading any file may take, besides that of the libraries."""
+CPU_S, CPU_S_PER_MB = 5.0, 10.0
+"""Processor time that reading any file may take, and that for each MB. Unlike the clock, it ignores other programs."""
+IDLE_S = 300.0
+"""Seconds that a reader may wait without computing, as it does for a network drive."""
+_WATCH_S = 0.02
+"""Seconds between two checks of the child. Its memory grows by at most about 100 MB in that time."""
+_PROGRAM = f"import sys; sys.path[:] = sys.argv[2:]; from {__name__} import serve; serve(int(sys.argv[1]))"
+_CHILD: ContextVar[_Child | None] = ContextVar("child", default=None)
+
+
+@contextmanager
+def one_child() -> Iterator[_Child]:
+    """Let all files of a block share a child process, which starts with the first file and ends with the block."""
+    with ExitStack() as stack:
+        if (child := _CHILD.get()) is None:
+            child = _Child()
+            stack.callback(_CHILD.reset, _CHILD.set(child))
+            stack.callback(child.stop)
+        yield child
+
+
+def read_in_child(
+    read: Callable[..., T], path: Path, *, growth: int, packages: Sequence[str] = (), progress: Progress | None = None
+) -> T:
+    """Return the result of `read(path)`, computed by a child process within limits of memory and time.
+
+    Args:
+        read: a function at the top level of a module, or a `partial` of one.
+        path: the file, whose size sets the limits.
+        growth: bytes of memory that reading may take for each byte of the file, in addition to `MEMORY_BYTES`.
+        packages: libraries that `read` needs. Their import does not count against the limits.
+        progress: passed on to `read` under this name. Each call starts the limit of time anew.
+
+    Raises the FedbusError or ImportError of `read`. Raises ChildProcessError, an OSError, if `read` fails in another
+    way, crashes or exceeds a limit. Its message is a clause such as "reading it takes more than …".
+    """
+    size = path.stat().st_size
+    with one_child() as child:
+        request = (read, path, packages, CPU_S + CPU_S_PER_MB * size / 1e6, progress is not None)
+        return cast("T", child.call(request, MEMORY_BYTES + growth * size, progress))
+
+
+class _Child:
+    """A process that reads one file after the other, and the thread that watches it."""
+
+    def __init__(self) -> None:
+        self._stack = ExitStack()
+        self._process: subprocess.Popen[bytes] | None = None
+        self._most_bytes = math.inf
+        self._exceeded = ""
+
+    def call(self, request: tuple[Any, ...], memory: int, progress: Progress | None) -> Any:
+        """Send a request to `serve`, and return its result. After any failure, the next request gets a new process."""
+        process = self._process = self._process or self._start()
+        try:
+            kind, value = self._exchange(request)
+            while kind in ("started", "progress"):
+                if kind == "started":
+                    self._most_bytes = value + memory
+                elif progress is not None:
+                    progress(*value)
+                kind, value = self._exchange()
+            if kind == "ended":
+                kind = self._exceeded or ("time" if process.wait() == -signal.SIGPROF else "crash")
+            if kind not in ("result", "error"):
+                raise ChildProcessError(self._cause(kind, process, memory, request[3]))
+        except BaseException:
+            self.stop()
+            raise
+        self._most_bytes = math.inf
+        if kind == "error":
+            raise value
+        return value
+
+    def stop(self) -> None:
+        """End the process and the thread, if they run."""
+        with suppress(ConnectionError):
+            self._stack.close()
+        self._process, self._most_bytes, self._exceeded = None, math.inf, ""
+
+    def _start(self) -> subprocess.Popen[bytes]:
+        self._output = self._stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
+        here, there = socket.socketpair()
+        with here, there:
+            # The program may have set a default timeout for sockets.
+            here.settimeout(None)
+            self._stream = self._stack.enter_context(here.makefile("rwb"))
+            process = subprocess.Popen(
+                [sys.executable, "-Wignore", "-c", _PROGRAM, str(there.fileno()), *map(str, sys.path)],
+                pass_fds=[there.fileno()],
+                stdin=subprocess.DEVNULL,
+                stdout=self._output,
+                stderr=self._output,
+                # Idle threads of OpenBLAS use processor time.
+                env=os.environ | {"OPENBLAS_NUM_THREADS": "1"},
+            )
+        self._stack.callback(process.wait)
+        self._stack.callback(process.kill)
+        stopped = threading.Event()
+        watcher = threading.Thread(target=self._watch, args=(psutil.Process(process.pid), stopped), daemon=True)
+        watcher.start()
+        self._stack.callback(watcher.join)
+        self._stack.callback(stopped.set)
+        return process
+
+    def _exchange(self, request: object = None) -> Any:
+        """Send the request, if there is one, and return the next message of the child."""
+        try:
+            if request is not None:
+                pickle.dump(request, self._stream)
+                self._stream.flush()
+            return pickle.load(self._stream)
+        except (EOFError, ConnectionError, pickle.UnpicklingError):
+            return "ended", None
+
+    def _watch(self, process: psutil.Process, stopped: threading.Event) -> None:
+        # Counting checks instead of reading a clock leaves out the time in which the program was suspended.
+        used, idle = None, 0
+        with suppress(psutil.Error):
+            while not stopped.wait(_WATCH_S):
+                before, used = used, process.cpu_times()
+                idle = idle + 1 if used == before and self._most_bytes < math.inf else 0
+                if process.memory_info().rss > self._most_bytes or idle * _WATCH_S > IDLE_S:
+                    self._exceeded = "idle" if idle * _WATCH_S > IDLE_S else "memory"
+                    process.kill()
+                    return
+
+    def _cause(self, kind: str, process: subprocess.Popen[bytes], memory: int, seconds: float) -> str:
+        if kind in ("memory", "time"):
+            limit = f"{size_text(memory)} of memory" if kind == "memory" else f"{seconds:,.0f} s of processor time"
+            return f"reading it takes more than the {limit} that a file of its size may take"
+        if kind == "idle":
+            return f"its reader made no progress for {IDLE_S:.0f} s"
+        if process.returncode == -signal.SIGKILL:
+            return "the system stopped its reader, probably because the memory was full"
+        self._output.seek(0)
+        last = self._output.read().decode(errors="replace").strip().rpartition("\n")[2]
+        return f"its reader crashed ({signal.strsignal(-process.returncode) if process.returncode < 0 else last})"
+
+
+def serve(descriptor: int) -> None:
+    """Answer the requests of the parent on this socket, until the parent closes it."""
+    die_with_parent()
+    # This signal ends the process even inside a library's machine code. On macOS, it also ends an orphan.
+    signal.signal(signal.SIGPROF, signal.SIG_DFL)
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    os.set_blocking(descriptor, True)
+    stream, process = socket.socket(fileno=descriptor).makefile("rwb"), psutil.Process()
+
+    def send(kind: str, value: object) -> None:
+        # Protocol 5 sends the content of arrays without copying it.
+        pickle.dump((kind, value), stream, 5)
+        stream.flush()
+
+    def progress(*step: object) -> None:
+        send("progress", step)
+        signal.setitimer(signal.ITIMER_PROF, seconds)
+
+    while True:
+        read, path, packages, seconds, has_progress = pickle.load(stream)
+        try:
+            for package in packages:
+                import_module(package)
+            send("started", process.memory_info().rss)
+            signal.setitimer(signal.ITIMER_PROF, seconds)
+            answer = ("result", read(path, progress=progress) if has_progress else read(path))
+        except (FedbusError, ImportError) as error:
+            answer = ("error", error)
+        except MemoryError:
+            answer = ("error", ChildProcessError("reading it takes more memory than this machine has"))
+        except Exception as error:
+            # For damaged files, libraries raise nearly any exception.
+            cause = getattr(error, "strerror", None) or str(error) or type(error).__name__
+            answer = ("error", ChildProcessError(short(cause, 300)))
+        send(*answer)
+        del answer
+        signal.setitimer(signal.ITIMER_PROF, 0)
