@@ -14,8 +14,9 @@ import pickle
 import re
 import shlex
 import zipfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import IO, Any, Literal
 
@@ -44,6 +45,8 @@ _STARTS: dict[bytes, Format] = {b"\x93NUMPY": "NPY", b"MATLAB ": "MATLAB"}
 _HDF5 = b"\x89HDF\r\n"
 _PICKLE = re.compile(r".*\.(pkl|pickle)(\.gz)?")
 _PACKED: dict[bytes, Callable[..., Any]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
+_BATCH = 100
+"""NPY files that are read within the limits of the first one."""
 _PEEK_BYTES = 1 << 20
 """Bytes after an unknown object of a pickle that show whether joblib wrote it."""
 _PACKAGES = {"MATLAB": ["scipy.io"], "HDF5": ["h5py"], "PyTorch": ["torch"]}
@@ -100,6 +103,23 @@ def read_arrays(path: Path) -> Arrays:
             f"cannot read {path} as {format_}: {error}",
             hint="download it again, or write it with numpy.savez(FILE, x=..., y=...)",
         ) from error
+
+
+def read_npy_files(paths: Sequence[Path]) -> list[Arrays]:
+    """Return what `read_arrays` returns for each file. One request for many small files is faster."""
+    found = []
+    for start in range(0, len(paths), _BATCH):
+        first, *others = batch = paths[start : start + _BATCH]
+        try:
+            found += read_in_child(partial(_read_each, others), first, growth=2 * MAX_RATIO)
+        except OSError:
+            # Each file now has its own limits, and an error names the file.
+            found += map(read_arrays, batch)
+    return found
+
+
+def _read_each(others: Sequence[Path], first: Path) -> list[Arrays]:
+    return [_read(path) for path in (first, *others)]
 
 
 def _read(path: Path) -> Arrays:

@@ -20,7 +20,7 @@ import numpy as np
 from fedbus.data.encodings import is_text
 from fedbus.data.errors import PreparationError, QuestionError, TableError
 from fedbus.data.file_access import files_below
-from fedbus.data.formats.arrays import array_format, read_arrays
+from fedbus.data.formats.arrays import array_format, read_npy_files
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist_folder
 from fedbus.data.formats.part_names import WHOLE, group_by_part, part_name
 from fedbus.data.formats.table_files import has_table, read_table, verdict_on
@@ -165,7 +165,7 @@ def _classes_of_arrays(folder: Path, files: Sequence[Path], options: SourceOptio
         part_name(str(name)).part or is_label_name(name.stem) or not part_name(name.stem).words - {"x"}
         for name in names
     )
-    arrays = [] if is_unclear else [read_arrays(path).get("x", np.empty(0)) for path in files]
+    arrays = [] if is_unclear else [found.get("x", np.empty(0)) for found in read_npy_files(files)]
     arrays = [array[None] if is_single else array for array in arrays]
     if len(arrays) < 2 or len({array.shape[1:] for array in arrays}) > 1:
         raise TableError(

@@ -106,13 +106,16 @@ def test_shapes_that_no_file_of_this_size_can_fill_are_refused(tmp_path: Path) -
 
 
 def test_the_files_of_a_folder_share_one_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for number in range(40):
+    for number in range(101):
         (tmp_path / "ab"[number % 2]).mkdir(exist_ok=True)
         np.save(tmp_path / "ab"[number % 2] / f"{number}.npy", [number, 1.5])
     started: list[object] = []
     monkeypatch.setattr(psutil, "Process", lambda pid, real=psutil.Process: started.append(pid) or real(pid))
-    assert len(read_source(tmp_path, SourceOptions())) == 40
+    assert len(read_source(tmp_path, SourceOptions())) == 101
     assert len(started) == 1
+    written(tmp_path / "b" / "7.npy", b"cut")
+    with pytest.raises(TableError, match=r"cannot read .*/b/7.npy as NPY"):
+        read_source(tmp_path, SourceOptions())
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
