@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -66,11 +67,7 @@ def test_tensorboard_keeps_event_files_that_do_not_belong_to_this_run(
 
 @pytest.mark.large
 @foreign
-def test_wandb_keeps_folders_of_other_runs_and_of_the_user(
-    recorded_run: Recording, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    wandb = pytest.importorskip("wandb")
-    monkeypatch.setenv("WANDB_MODE", "offline")
+def test_wandb_keeps_folders_of_other_runs_and_of_the_user(wandb: Any, recorded_run: Recording, tmp_path: Path) -> None:
     export("wandb", view_of(recorded_run, "pet-shop"), tmp_path)
     export("wandb", view_of(recorded_run, "shop", DAY), tmp_path)
     wandb.init(project="mine", id="shop", dir=str(tmp_path), config={"data": "photos"}).finish()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -17,15 +18,13 @@ pytestmark = [foreign, pytest.mark.large]
 
 
 @pytest.fixture
-def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
-    wandb = pytest.importorskip("wandb")
+def server(wandb: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
     with serving() as running:
         monkeypatch.setenv("WANDB_MODE", "online")
         monkeypatch.setenv("WANDB_BASE_URL", running.url)
         monkeypatch.setenv("WANDB_API_KEY", "k" * 40)
-        # wandb reads its settings only once per process, unless it is torn down.
-        wandb.teardown()
         yield running
+        # wandb's background process must end before its server.
         wandb.teardown()
 
 
@@ -55,11 +54,7 @@ def test_a_wrong_key_is_reported_with_a_hint(server: Server, recorded_run: Recor
     assert "WANDB_API_KEY" in caught.value.hint
 
 
-def test_two_exports_in_one_process_do_not_mix(
-    recorded_run: Recording, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    wandb = pytest.importorskip("wandb")
-    monkeypatch.setenv("WANDB_MODE", "offline")
+def test_two_exports_in_one_process_do_not_mix(wandb: Any, recorded_run: Recording, tmp_path: Path) -> None:
     views = [view_of(recorded_run, name) for name in ("shop", "pet-shop")]
     exporters = [(exporter("wandb", view.run, tmp_path), view) for view in views]
     for opened, view in exporters:
@@ -75,10 +70,8 @@ def test_two_exports_in_one_process_do_not_mix(
 
 
 def test_an_export_of_an_earlier_version_is_recognised_by_its_config(
-    recorded_run: Recording, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    wandb: Any, recorded_run: Recording, tmp_path: Path
 ) -> None:
-    wandb = pytest.importorskip("wandb")
-    monkeypatch.setenv("WANDB_MODE", "offline")
     view = view_of(recorded_run, "shop")
     wandb.init(project="fedbus", id="shop", dir=str(tmp_path), config=settings(view), mode="offline").finish()
     wandb.teardown()
