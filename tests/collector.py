@@ -14,7 +14,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import (
 )
 
 
-class GarbageCollector:
+class Collector:
     """``spans`` are all that came, as the protocol has them; while it ``refuses`` it takes none."""
 
     def __init__(self, url: str) -> None:
@@ -32,7 +32,7 @@ class GarbageCollector:
 
 
 @contextlib.contextmanager
-def collecting() -> Iterator[GarbageCollector]:
+def collecting() -> Iterator[Collector]:
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -54,7 +54,7 @@ def collecting() -> Iterator[GarbageCollector]:
             pass
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        collector = GarbageCollector(f"http://127.0.0.1:{server.server_port}")
+        collector = Collector(f"http://127.0.0.1:{server.server_port}")
         thread = threading.Thread(target=server.serve_forever, args=(0.05,))
         thread.start()
         try:

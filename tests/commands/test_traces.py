@@ -9,6 +9,7 @@ from tests.collector import attributes, collecting, tree
 from tests.commands.conftest import Shell
 
 OWN = ["planned", "closed", "published", "evaluated"]
+ONLY_PROTECTED = ["masked", "unmasked"]
 
 
 @pytest.mark.large
@@ -23,4 +24,4 @@ async def test_a_demo_leaves_a_complete_trace_of_every_round(shell: Shell) -> No
         users = sorted(found.keys() - {"round"})
         assert len(users) == 2
         assert sorted(found["round"]) == sorted([*OWN, "task", "task"])
-        assert all(found[user] == [name for name in STEPS if name not in OWN] for user in users)
+        assert all(found[user] == [name for name in STEPS if name not in OWN + ONLY_PROTECTED] for user in users)
