@@ -1,0 +1,126 @@
+"""The main job from end to end: a browser corrects a Vision Transformer with the labels of another model.
+
+The models are tiny, and have the thousand classes of ViT-base, so that the demo treats them as it treats that one.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from pathlib import Path
+from typing import TypeVar
+
+import numpy as np
+import onnx
+import pytest
+import torch
+from PIL import Image
+from transformers import ViTForImageClassification, ViTImageProcessorPil
+
+import fedbus
+from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RunStarted, UpdateSubmitted
+from fedbus.agents.tools.cli.run_source import RECORDING
+from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
+from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
+from tests.commands.conftest import Shell
+from tests.conftest import wait_for
+from tests.imagenet_names import imagenet_like_names
+from tests.unit.artifacts.conftest import tiny_model
+
+T = TypeVar("T")
+SIDE, FEATURES = 16, 32
+KNOWN = {"red": 162, "lime": 281, "blue": 985}
+"""The class that the labeller gives to photos of each colour."""
+BELIEVED = KNOWN | {"blue": 795}
+"""The class that the base model predicts. It is wrong about blue photos."""
+WRONG = KNOWN["blue"]
+
+
+def write_photos(folder: Path) -> None:
+    """Write ten photos of each colour, in several sizes and two formats."""
+    folder.mkdir()
+    generator = np.random.default_rng(0)
+    for number, colour in enumerate([*KNOWN] * 10):
+        noise = Image.fromarray(generator.integers(0, 256, (4, 4, 3), np.uint8)).resize((40 + number, 48))
+        photo = Image.blend(Image.new("RGB", noise.size, colour), noise, 0.2)
+        photo.save(folder / f"{number}.{'jpg' if number % 2 else 'png'}")
+
+
+def write_classifier(folder: Path, classes: dict[str, int]) -> None:
+    """Write a ViT with random layers, and a head that gives photos of each colour their class."""
+    names = dict(enumerate(imagenet_like_names()))
+    model: ViTForImageClassification = tiny_model(
+        image_size=SIDE, hidden_size=FEATURES, num_hidden_layers=1, initializer_range=0.2, id2label=names, label2id=None
+    )
+    processor = ViTImageProcessorPil(size={"height": SIDE, "width": SIDE})
+    pixels = processor([Image.new("RGB", (SIDE, SIDE), colour) for colour in classes], return_tensors="pt")
+    with torch.no_grad():
+        features = model.vit(**pixels).last_hidden_state[:, 0]
+        model.classifier.weight.zero_()
+        model.classifier.weight[[*classes.values()]] = 12 * torch.linalg.pinv(features).T
+        # The right class is at least a close second, so that two rounds can correct the model.
+        model.classifier.weight[WRONG] = model.classifier.weight[classes["blue"]] * 0.995
+    model.save_pretrained(folder)
+    processor.save_pretrained(folder)
+
+
+def true_labels(dataset: Path) -> list[int]:
+    """Return the class of each prepared photo, by its strongest colour channel."""
+    return [[*KNOWN.values()][image.mean((0, 1)).argmax()] for image in load_dataset(dataset).images]
+
+
+@pytest.mark.timeout(360)
+async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(shell: Shell) -> None:
+    write_photos(shell.folder / "photos")
+    write_classifier(shell.folder / "vit", BELIEVED)
+    write_classifier(shell.folder / "teacher", KNOWN)
+    cache, out = shell.folder / "cache", shell.folder / "out"
+    command = "demo --model vit --data photos --labeller model:teacher --clients browser:1 --out out"
+    command += " --users 3 --examples 8 --rounds 2 --seed 1"
+    demo = await shell.start(*command.split(), XDG_CACHE_HOME=str(cache))
+    await wait_for(lambda: demo.process.returncode is not None, within_s=300)
+    assert demo.process.returncode == 0, demo.said
+    recording = fedbus.load_recording(out / RECORDING)
+
+    def events(of: type[T]) -> list[T]:
+        return [event.data for event in recording.events() if isinstance(event.data, of)]
+
+    # The frozen layers that the tab loads are int8, and only the head is trained.
+    (artifacts,) = cache.glob("fedbus/models/*")
+    manifest = load_manifest(artifacts)
+    assert "prefix" in manifest.engines[STEP]
+    frozen = onnx.load(artifact_paths(manifest, artifacts)["prefix"]).graph.initializer
+    matrices = [tensor.data_type for tensor in frozen if list(tensor.dims) == [FEATURES, FEATURES]]
+    assert set(matrices) == {onnx.TensorProto.INT8}
+    assert [tensor.shape for tensor in manifest.trainable] == [(1_000, FEATURES), (1_000,)]
+
+    # The photos have no labels of their own, so these are the other model's.
+    labels = {labelled.user: labelled.labels for labelled in events(ImagesLabelled)}
+    assert {labelled.provider for labelled in events(ImagesLabelled)} == {"model"}
+    assert Counter(sum(labels.values(), ())) == Counter(true_labels(out / "data" / USERS))
+
+    # The tab trains each photo whose prediction differs, with six copies. It only repeats the others.
+    updates = events(UpdateSubmitted)
+    assert sorted((update.round, update.user) for update in updates) == [(n, u) for n in (1, 2) for u in sorted(labels)]
+    for update in updates:
+        own, metrics = labels[update.user], update.metrics
+        differing = [label for label, predicted in zip(own, metrics.predictions, strict=True) if label != predicted]
+        assert (metrics.mismatched_images, metrics.trained_images) == (len(differing), 7 * len(differing))
+        assert update.client_kind == "browser"
+        if update.round == 1:
+            assert differing == [WRONG] * own.count(WRONG)
+
+    (started,), final = events(RunStarted), events(ModelPublished)[-1]
+    assert started.config.strategy == "whitened"
+    assert final.model.sha256 != started.base_model.sha256
+
+    # The report compares both models on the photos that no user has.
+    report, held_out = json.loads((out / "report.json").read_text()), true_labels(out / "data" / HELD_OUT)
+    assert report["held_out_images"] == len(held_out) == 6
+    assert report["base"]["accuracy"] == pytest.approx(1 - held_out.count(WRONG) / 6)
+    assert report["final"]["accuracy"] > report["base"]["accuracy"]
+    assert report["final"]["loss"] < report["base"]["loss"]
+    assert (out / "report.html").is_file()
+    assert (out / "inference.onnx").is_file()
+
+    assert f"final model {final.model.sha256}: identical to the recorded one" in await shell.run("replay", "out")
