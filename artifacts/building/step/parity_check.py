@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from copy import copy
 from functools import cached_property, partial
 from typing import NamedTuple
 
@@ -31,6 +32,11 @@ REDUCED_TOLERANCE = 0.25
 int8 causes 0.01 to 0.05."""
 # Batch sizes of the compared steps.
 _BATCHES = (3, 5, 3)
+_PERTURBATIONS = (2e-2, 2e-3, 2e-4, 2e-5)
+"""Standard deviations of the noise on the parameters. The comparison uses the first one that does not ruin the model.
+The first one raises the loss of a pretrained MobileNet to 1e9, because its batch norms divide by tiny variances."""
+_MOST_GROWTH = 30.0
+"""The noise ruins a model if its largest output exceeds this value, and is this many times as large as before."""
 _ROUNDING = 1e-6
 """Relative change of the inputs that shows how much rounding errors change torch's own steps."""
 _ROUNDING_FACTOR = 4.0
@@ -184,6 +190,7 @@ class TorchSteps:
         labels: the class indices of each step's examples. These are the first of `inputs`.
         losses: the loss before each step.
         reference: has the parameters after the steps.
+        path: the parameters from which each step began, if they are those of an engine; see `along`.
     """
 
     def __init__(
@@ -204,13 +211,19 @@ class TorchSteps:
         self.initial = torch.cat([named[name].detach().reshape(-1) for name in order])
         # LoRA's B is initially zero, which makes the gradient of A zero. So start from perturbed parameters.
         noise = self._generator.standard_normal(len(self.initial), dtype=np.float32)
-        self.start = self.initial + 0.02 * torch.from_numpy(noise)
         self.rate, smoothing = options.learning_rate, options.label_smoothing
         self._new_reference = partial(Reference, model, order, loss, options)
-        self.reference = self._new_reference(self.start)
-        self.outputs = self.reference.outputs(torch.from_numpy(inputs)).numpy()
+        examples = torch.from_numpy(inputs)
+        for size in _PERTURBATIONS:
+            self.start = self.initial + size * torch.from_numpy(noise)
+            self.reference = self._new_reference(self.start)
+            self.outputs = self.reference.outputs(examples).numpy()
+            grown = np.abs(self.outputs).max() / _MOST_GROWTH
+            if grown <= 1 or grown <= float(self._new_reference(self.initial).outputs(examples).abs().max()):
+                break
         classes = self.outputs.shape[-1]
         self.labels, self.losses = [], []
+        self.path: list[torch.Tensor] = []
         self._steps: list[tuple[torch.Tensor, torch.Tensor]] = []
         for batch in _BATCHES:
             labels = self._generator.integers(0, classes, (batch, *self.outputs.shape[1:-1]))
@@ -243,11 +256,33 @@ class TorchSteps:
     @cached_property
     def rounding_error(self) -> float:
         """The `update_error` of torch's own steps after a change of the inputs as small as a rounding error."""
-        repeated = self._new_reference(self.start)
-        for examples, targets in self._steps:
+        return self.update_error(self._repeat(_ROUNDING)[0].parameters.numpy())
+
+    def along(self, trainer: StepEngine, features: NDArray[np.float32]) -> TorchSteps:
+        """Return the same steps, each taken from the parameters that the engine has before it.
+
+        Their `reference` has the sum of the changes, so that a rounding error of one step cannot grow in the next.
+        """
+        steps = copy(self)
+        vars(steps).pop("rounding_error", None)
+        steps.path = []
+        trainer.begin(self.start.numpy(), self.rate)
+        for labels in self.labels:
+            steps.path.append(torch.from_numpy(trainer.parameters()))
+            trainer.train_step(features[: len(labels)], labels)
+        steps.reference, steps.losses = steps._repeat(0.0)
+        return steps
+
+    def _repeat(self, change: float) -> tuple[Reference, list[float]]:
+        """Take the steps again after a random relative change of the inputs. Return the result and the losses."""
+        repeated, losses = self._new_reference(self.start), []
+        for number, (examples, targets) in enumerate(self._steps):
             noise = torch.from_numpy(self._generator.standard_normal(examples.shape, dtype=np.float32))
-            repeated.step(examples * (1 + _ROUNDING * noise), targets)
-        return self.update_error(repeated.parameters.numpy())
+            own = repeated.parameters
+            repeated.parameters = before = self.path[number] if self.path else own
+            losses.append(repeated.step(examples * (1 + change * noise), targets))
+            repeated.parameters += own - before
+        return repeated, losses
 
 
 def check_parity(
@@ -274,6 +309,10 @@ def check_parity(
     if close and update <= _ROUNDING_FACTOR * expected.rounding_error:
         return agreement
     if not largest(agreement) <= tolerance:
+        # In deep models with new batch norms, each step multiplies the rounding errors of the one before. Then torch
+        # cannot repeat its own three steps, and only steps from equal parameters can be compared.
+        if not expected.path and outputs <= tolerance < expected.rounding_error:
+            return check_parity(trainer, expected.along(trainer, features), features, tolerance=tolerance)
         raise SelfCheckError(
             f"the training step differs from torch: outputs by {outputs:.2g}, loss by {agreement.loss:.2g}, "
             f"parameters after three steps by {update:.2g}",
