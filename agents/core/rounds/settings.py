@@ -190,7 +190,7 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
     Runs that do not train on misclassified images use plain batches without augmented copies.
 
     Args:
-        sample: whether the run uses the bundled sample dataset. Labelling errors are simulated by default only there.
+        sample: whether all users have the bundled sample. Labelling errors are simulated by default only there.
 
     Raises:
         SettingsConflictError: the config sets a number of augmented copies, but the run does not use any.

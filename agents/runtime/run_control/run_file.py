@@ -114,7 +114,9 @@ def run_of(content: Settings, folder: Path, where: str = "settings") -> RunFile:
             note = _describe_defaults(manifest, defaults)
         training.setdefault("augmentation", default_augmentation().model_dump())
         _check_keys(content, "")
-        config = with_defaults(RunConfig.model_validate(content), sample=is_sample(sources.users))
+        # With sites or stored objects, ``sources.users`` names the sample although the run has other data.
+        only_sample = objects is None and not sources.sites and is_sample(sources.users)
+        config = with_defaults(RunConfig.model_validate(content), sample=only_sample)
         labelling = with_absolute_model(config.labelling, folder)
         config = config.model_copy(update={"labelling": labelling})
         return RunFile(config, sources if objects is None else RunObjects.model_validate(objects), note)
