@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import warnings
 from collections.abc import Iterable, Mapping
@@ -21,9 +22,11 @@ from fedbus.agents.runtime.run_control.data_defaults import (
     partition_for,
     read_run_with_model,
 )
+from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_file import RunFile, config_names, run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.logs import escaped
 from fedbus.data.dataset import MANIFEST_NAME, USERS, read_manifest
 
 if TYPE_CHECKING:
@@ -101,12 +104,20 @@ def with_sources(settings: Mapping[str, Any], data: Data, model: Artifacts) -> d
 
 
 def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:
-    """Issue the warnings among a run's notices as one ``ProtectionWarning``.
+    """Log a run's notices about its data, and issue its other warnings as one ``ProtectionWarning``.
+
+    Python prints logged warnings by default. They cannot stop a program that treats warnings as errors.
 
     Args:
         depth: the number of functions of fedbus between the program and this one.
     """
-    if lines := [notice.text for notice in notices if notice.is_warning]:
+    lines = []
+    for notice in notices:
+        if isinstance(notice, DataNotice):
+            logging.getLogger("fedbus").warning(escaped(notice.text))
+        elif notice.is_warning:
+            lines.append(notice.text)
+    if lines:
         warnings.warn("\n".join(lines), ProtectionWarning, stacklevel=depth + 2)
 
 

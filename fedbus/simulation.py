@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.replay import Replay
@@ -162,7 +163,8 @@ def simulate(
         FedbusError: Data or model are missing or damaged, or they do not fit each other.
     """
     file = run_of_arguments(config, settings, data, model)
-    warn_of(without_waiting(start_notices(file, is_simulated=True)))
+    notices = without_waiting(start_notices(file, is_simulated=True))
+    warn_of(notice for notice in notices if not (own_data and isinstance(notice, DataNotice)))
 
     def show(stored: Stored) -> None:
         assert watch is not None

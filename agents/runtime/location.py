@@ -24,6 +24,11 @@ from fedbus.data.user_dataset import MEDIA_TYPE
 
 SITE_FILE, TRUTH_FILE = "site.json", "truth.json"
 """Files in the folder of an edge site: its users with references to their examples, and the true labels."""
+SEEN_BY_SITES = (
+    "Every edge site can read the labels, predictions and updates of all users in all runs of the hub, and the "
+    "examples that the hub stores. A site's examples stay there, but updates can reveal them."
+)
+"""The broker cannot prevent this: sites share a login, and its permissions apply to whole streams."""
 _CHUNK_BYTES = 1 << 17
 
 

@@ -9,13 +9,22 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+import httpx
 import nats.errors
 import nats.js.errors
 import pytest
 
-from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished, UpdateSubmitted
-from fedbus.agents.core.schemas.run_dataset import SiteUsers
+from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    ModelPublished,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+    UpdateSubmitted,
+)
+from fedbus.agents.core.schemas.run_dataset import RunDataset, SiteUsers
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
 from fedbus.agents.runtime.run_control.site_setup import make_site
@@ -29,6 +38,7 @@ from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.client import Bus
+from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import SITE, payloads
 from fedbus.bus.schemas.subjects import event_subject, events_of
@@ -55,6 +65,7 @@ class Joined:
     line: Proxy
     site: SiteUsers
     folder: Path
+    at_site: InstanceInfo
 
     async def run(self, name: str, meanwhile: Callable[[], Awaitable[None]] | None = None) -> list[ModelPublished]:
         """Complete a run with users of the hub and of the site, and return its models."""
@@ -106,7 +117,7 @@ async def joined(folder: Path) -> AsyncIterator[Joined]:
                 with environment({"XDG_CACHE_HOME": str(folder / f"{name}-cache")}):
                     system.start_clients(ClientMix(native=1))
                     await wait_for(lambda system=system: "native-1" in system.processes.pids())  # type: ignore[misc]
-            yield Joined(bus, line, site, folder / "site")
+            yield Joined(bus, line, site, folder / "site", edge.connection)
 
 
 def pieces(shard: bytes) -> list[bytes]:
@@ -144,6 +155,15 @@ async def test_pictures_stay_at_their_site_and_a_cut_link_changes_no_model(tmp_p
             assert any(update.lstrip(b"\0")[:1000] in way for way in crossed) == submitted.user.startswith("lyon")
         model = await both.bus.objects.get(calm[0].model)
         assert any(model[:1000] in way for way in crossed)
+
+        # The guide lists what a token of the site's gateway can read of others.
+        started = next(data for data in events if isinstance(data, RunStarted))
+        dataset = RunDataset.model_validate_json(await both.bus.objects.get(started.dataset))
+        of_hub = next(data.update for data in updates if data.user.startswith("user"))
+        token = {"Authorization": f"Bearer {both.at_site.join_token}"}
+        async with httpx.AsyncClient(base_url=both.at_site.gateway_url, headers=token, timeout=30) as http:
+            for ref, status in ((of_hub, 200), (dataset.users[0].shard, 200), (dataset.held_out, 404)):
+                assert (await http.get(f"/objects/{ref.name.removeprefix('sha256-')}")).status_code == status
 
         async def cut() -> None:
             both.line.refusing = True
@@ -196,6 +216,35 @@ async def test_a_site_says_what_a_labeller_and_a_gateway_say_and_nothing_else(tm
         await bus.connection.wait_until_processed()
         assert await bus.last_sequence() == await site.last_sequence() == count
         assert subscription.pending_msgs == 0
+
+
+async def test_a_site_can_read_what_its_guide_says(tmp_path: Path) -> None:
+    """If this fails because a site can read less, correct ``SEEN_BY_SITES`` and the guide."""
+    (port,) = free_ports(1)
+    passwords = new_passwords()
+    address = hub_url("127.0.0.1", port, passwords[SITE])
+    async with (
+        embedded_server(tmp_path / "hub", passwords=passwords, sites=("127.0.0.1", port)) as hub,
+        Bus.connect(hub.settings, name="cli", wait_s=10) as bus,
+        embedded_server(tmp_path / "lyon", passwords=new_passwords(), hubs=[address]) as lyon_broker,
+        embedded_server(tmp_path / "oslo", passwords=new_passwords(), hubs=[address]) as oslo_broker,
+        Bus.connect(lyon_broker.settings_for(SITE), name="lyon") as lyon,
+        Bus.connect(oslo_broker.settings_for(SITE), name="oslo") as oslo,
+    ):
+        # Oslo takes no part in this run.
+        made = make_site("lyon", load_dataset(DEFAULT_USERS_DATA), [[0, 1]], tmp_path / "site")
+        started = await start_run(bus, "run", small(users=2), RunSources(sites=(tmp_path / "site" / SITE_FILE,)))
+        (user,) = made.users
+        labelled = ImagesLabelled(run="run", user=user.user, shard=user.shard, labels=(3, 1), provider="truth")
+        await lyon.publish(labelled)
+        update = await lyon.objects.put(b"an update")
+
+        assert [stored.event.data async for stored in stored_events(oslo, events_of("run"))] == [started, labelled]
+        assert await oslo.objects.get(update) == b"an update"
+        dataset = RunDataset.model_validate_json(await oslo.objects.get(started.dataset))
+        for ref in (dataset.users[0].shard, dataset.held_out):
+            assert await oslo.objects.get(ref) == await bus.objects.get(ref)
+        assert await oslo.objects.info(user.shard.name) is None
 
 
 @pytest.mark.chaos

@@ -105,3 +105,5 @@ class SiteUsers(Frozen):
         default=None, description="mean and standard deviation by which the vectors were standardised"
     )
     table: TableSchema | None = optional(None, "schema of the table from which the vectors were made")
+    examples: int = optional(0, "number of examples of all users; 0 in files of earlier versions", ge=0)
+    unused: int = optional(0, "number of the site's own examples that no user has", ge=0)

@@ -238,8 +238,10 @@ def check_model(config: RunConfig, sources: RunSources) -> None:
 
 
 def manifest_in(folder: Path) -> DatasetManifest:
-    """Return the manifest of a dataset. It is read again if the file has changed."""
+    """Return the manifest of a dataset, or raise DatasetError. It is read again if the file has changed."""
     path = folder / MANIFEST_NAME
+    if not path.is_file():
+        return read_manifest(path)
     changed = path.stat()
     return _manifest(path, changed.st_mtime_ns, changed.st_size)
 

@@ -9,6 +9,7 @@ from typing import Literal
 
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished, RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import criterion_text, metric_in
 from fedbus.bus.errors import FedbusError
@@ -91,6 +92,15 @@ async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Seque
     """Return the stored events of a run, in order: those of these types, or else all."""
     subjects = [events_of_type(event.TYPE, run) for event in types] or events_of(run)
     return [stored async for stored in stored_events(bus, subjects)]
+
+
+async def users_at_sites(bus: EventBus, started: RunStarted) -> int:
+    """Return how many of a run's users are at edge sites, or 0 if its dataset was deleted or is damaged."""
+    try:
+        dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
+    except (FedbusError, ValueError):
+        return 0
+    return sum(bool(user.shard.site) for user in dataset.users)
 
 
 async def end_of(bus: EventBus, run: str) -> RunFinished | None:

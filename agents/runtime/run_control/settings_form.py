@@ -11,8 +11,6 @@ import json
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
-from pathlib import Path
 from typing import Any, Literal
 
 from pydantic import ValidationError
@@ -30,7 +28,8 @@ from fedbus.agents.core.schemas.setting_list import (
     tables_merged,
 )
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, partition_for
+from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, UserExamples, manifest_in, partition_for
+from fedbus.agents.runtime.run_control.data_notices import unused_in
 from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, objects_of, run_of_choices, settings_toml
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources
@@ -38,9 +37,7 @@ from fedbus.artifacts.manifest import MANIFEST_NAME as ARTIFACTS_MANIFEST
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.dataset import MANIFEST_NAME, Dataset, load_dataset
 from fedbus.data.errors import PartitionError
-from fedbus.data.partition import partition
 
 Basis = RunStarted | RunSources | None
 """Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model."""
@@ -122,7 +119,7 @@ def fields(like: Basis = None) -> tuple[Field, ...]:
         return tuple(_field(each, values) for each in settings if each.path not in PARTITION_PATHS)
     if like is None:
         return tuple(_field(each, {}) for each in settings)
-    manifest = _dataset(like.users).manifest
+    manifest = manifest_in(like.users)
     values = partition_for(manifest).by_path() | _option_defaults(like)
     if isinstance(like, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": like.labeller})
@@ -219,7 +216,8 @@ def _run_of_form(choices: Settings, like: RunStarted | RunSources) -> RunFile:
         return run_of_choices({**choices, "objects": objects_of(like).model_dump()}, earlier=like.config)
     run = run_of_choices(tables_merged(choices, {"sources": {"artifacts": like.artifacts, "data": like.users}}))
     config, scheme = run.config, choices["sources"]["partition"]
-    partition(_dataset(like.users), config.users, config.images_per_user, scheme, seed=config.seed)
+    # The run's notices reuse this result, so the gateway's event loop does not partition the data.
+    unused_in(like.users, UserExamples(config.users, config.images_per_user, scheme), config.seed)
     return run
 
 
@@ -275,17 +273,6 @@ def _by_field(error: ValidationError) -> Iterator[tuple[str, str]]:
         name = next((each.path for each in settings_with_options() if path.startswith(f"{each.path}.")), path)
         single = ValidationError.from_exception_data(error.title, [details])  # type: ignore[list-item]
         yield name, describe_error(single).removeprefix(f"{name}: ")
-
-
-def _dataset(folder: Path) -> Dataset:
-    """Open a dataset folder. Reading its manifest again for each change of the form would be slow."""
-    changed = (folder / MANIFEST_NAME).stat().st_mtime_ns if (folder / MANIFEST_NAME).exists() else 0
-    return _open_dataset(folder, changed)
-
-
-@lru_cache(maxsize=4)
-def _open_dataset(folder: Path, changed: int) -> Dataset:
-    return load_dataset(folder, verify=False)
 
 
 def as_file(run: RunFile) -> str:

@@ -13,6 +13,7 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.agents.core.schemas.run_dataset import SiteUsers, UserShard
+from fedbus.agents.runtime.bundled_files import is_sample
 from fedbus.agents.runtime.location import SITE_FILE, TRUTH_FILE, site_ref
 from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.bus.process.files import check_output, write_atomically
@@ -45,6 +46,7 @@ def make_site(site: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
     (folder / TRUTH_FILE).unlink(missing_ok=True)
     if not any(UNLABELLED in own for own in truth.values()):
         write_atomically(folder / TRUTH_FILE, json.dumps(truth).encode())
+    used = sum(map(len, owned))
     site_users = SiteUsers(
         site=site,
         form=str(dataset.manifest.form),
@@ -52,6 +54,8 @@ def make_site(site: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
         users=tuple(users),
         scaling=dataset.manifest.scaling,
         table=dataset.manifest.table,
+        examples=used,
+        unused=0 if is_sample(dataset.directory) else len(dataset) - used,
     )
     write_atomically(folder / SITE_FILE, site_users.model_dump_json(indent=1).encode())
     return site_users

@@ -6,8 +6,9 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.protection_notices import Notice, check_protected_start, protection_notices
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.run_control.data_notices import data_notices, stored_data_notices
 from fedbus.agents.runtime.run_control.run_file import RunFile
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunObjects
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.interface import Objects
 
@@ -15,7 +16,7 @@ from fedbus.bus.interface import Objects
 async def start_notices(
     file: RunFile, objects: Objects | None = None, *, is_simulated: bool = False, max_upload: int = 0
 ) -> list[Notice]:
-    """Return the lines that the operator reads before a run starts. A plain run usually has none.
+    """Return the lines that the operator reads before a run starts. A plain run on the sample has none.
 
     Without ``objects``, this never waits. If the run's objects cannot be read, there are no lines, and the start fails
     with the reason. ``check_protected_start`` explains ``max_upload``.
@@ -24,28 +25,29 @@ async def start_notices(
         ProtectionConflictError, NoiseTooStrongError: the start would be refused.
         FedbusError: the artifacts are missing or damaged.
     """
-    parameters, has_sites = 0, False
-    match file.sources if file.config.protection is not None else None:
-        case RunSources() as files:
-            parameters, has_sites = load_manifest(files.artifacts, verify=False).trainable_count, bool(files.sites)
-        case DataForModel() as new:
-            parameters, has_sites = new.base_model.size // 4, bool(new.data.sites)
-        case RunObjects() as names:
-            if objects is None or (facts := await _stored_facts(objects, names)) is None:
-                return []
-            parameters, has_sites = facts
-        case None:
-            pass
-    check_protected_start(file.config, parameters, has_sites=has_sites, max_upload=max_upload)
-    return protection_notices(file.config, parameters, is_simulated=is_simulated, earlier=file.earlier)
+    config, sources, parameters = file.config, file.sources, 0
+    if isinstance(sources, RunObjects):
+        if objects is None or (facts := await _stored_facts(objects, sources)) is None:
+            return []
+        parameters, dataset = facts
+        has_sites, notices = dataset.has_sites, stored_data_notices(config, dataset)
+    else:
+        files = sources.data if isinstance(sources, DataForModel) else sources
+        has_sites, notices = bool(files.sites), data_notices(config, files)
+        if isinstance(sources, DataForModel):
+            parameters = sources.base_model.size // 4
+        elif config.protection is not None:
+            parameters = load_manifest(files.artifacts, verify=False).trainable_count
+    check_protected_start(config, parameters, has_sites=has_sites, max_upload=max_upload)
+    return notices + protection_notices(config, parameters, is_simulated=is_simulated, earlier=file.earlier)
 
 
-async def _stored_facts(objects: Objects, names: RunObjects) -> tuple[int, bool] | None:
-    """Return the number of trainable parameters, and whether edge sites take part."""
+async def _stored_facts(objects: Objects, names: RunObjects) -> tuple[int, RunDataset] | None:
+    """Return the number of trainable parameters, and the dataset."""
     model, dataset = await objects.info(names.base_model), await objects.info(names.dataset)
     if model is None or dataset is None:
         return None
     try:
-        return model.size // 4, RunDataset.model_validate_json(await objects.get(dataset)).has_sites
+        return model.size // 4, RunDataset.model_validate_json(await objects.get(dataset))
     except ValidationError:
         return None

@@ -34,7 +34,7 @@ from fedbus.agents.core.views.metric import (
     metric_of,
 )
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
-from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_run
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_run, users_at_sites
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
@@ -148,7 +148,7 @@ def run_show(
         **({"class means": means} if score and (means := means_text(score)) else {}),
         **({"best": best} if (best := best_model(summary)) else {}),
         **({"measured on": REPORT_HALF} if score and summary.has_stop_rule else {}),
-        "users": f"{config.users} with {examples_per_user(summary.started)}, {config.fraction:.0%} per round",
+        "users": f"{asyncio.run(_users_row(summary.started))}, {config.fraction:.0%} per round",
         **({"partition": summary.started.partition} if summary.started.partition else {}),
         **_closing(config),
         "labels": f"{config.labelling.provider}{f', {100 * wrong:.3g}% wrong on purpose' if wrong else ''}",
@@ -165,6 +165,14 @@ def run_show(
     for name, value in rows.items():
         table.add_row(name, value)
     console.print(table)
+
+
+async def _users_row(started: RunStarted) -> str:
+    async with connected("cli") as bus:
+        at_sites = await users_at_sites(bus, started)
+    simulated = started.config.users - at_sites
+    parts = [f"{simulated} with {examples_per_user(started)}"] if simulated else []
+    return " and ".join(parts + [f"{at_sites} at edge sites"] * bool(at_sites))
 
 
 async def _privacy_rows(run: str) -> dict[str, str]:

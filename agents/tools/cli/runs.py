@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFile
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
@@ -103,8 +103,11 @@ async def _begin(bus: Bus, run: str, file: RunFile, start_round: bool, *, succes
                 f"{ended.reason}",
                 soft_wrap=True,
             )
-    users = f"{number_of(config.users, 'users')} with {examples_per_user(started)} each"
-    console.print(f"{run}: {users}, {number_of(config.rounds, 'rounds')}, {config.strategy}")
+    at_sites = await users_at_sites(bus, started)
+    simulated = config.users - at_sites
+    users = [f"{number_of(simulated, 'users')} with {examples_per_user(started)} each"] if simulated else []
+    users += [f"{number_of(at_sites, 'users')} at edge sites"] if at_sites else []
+    console.print(f"{run}: {' and '.join(users)}, {number_of(config.rounds, 'rounds')}, {config.strategy}")
     if start_round:
         console.print(f"round 1 started; follow it with: fedbus watch {run}")
     else:

@@ -21,6 +21,7 @@ from fedbus.agents.runtime.connection import (
     misleading_variables,
     shared_connection,
 )
+from fedbus.agents.runtime.location import SEEN_BY_SITES
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
@@ -170,6 +171,7 @@ async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, thre
             console.print(
                 f"sites      connect to {where}; print their login with: fedbus env site{option}", soft_wrap=True
             )
+            print_notice(SEEN_BY_SITES)
         if metrics_port is not None:
             ports = ", ".join(f"{name} {metrics_port + index}" for index, name in enumerate(system.agents))
             shown = ports if metrics_port else "free ports, see the logs"

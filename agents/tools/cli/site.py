@@ -15,7 +15,9 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import SiteName
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE, dashboard_url, shared_connection
-from fedbus.agents.runtime.location import SITE_FILE
+from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
+from fedbus.agents.runtime.run_control.data_defaults import UserExamples
+from fedbus.agents.runtime.run_control.data_notices import describe_unused
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.settings import SiteSettings, variable
@@ -67,8 +69,12 @@ def prepare(
 ) -> None:
     """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
     loaded = load_dataset(dataset)
-    site = make_site(name, loaded, partition(loaded, users, examples, scheme, seed=seed), out)
-    console.print(f"{name}: {number_of(len(site.users), 'users')}, whose examples stay in {out}", soft_wrap=True)
+    owned = partition(loaded, users, examples, scheme, seed=seed)
+    site = make_site(name, loaded, owned, out)
+    counts = f"{number_of(len(site.users), 'users')} with {number_of(site.examples, 'examples')} in all"
+    console.print(f"{name}: {counts}, which stay in {out}", soft_wrap=True)
+    if site.unused:
+        print_notice(describe_unused(loaded, owned, UserExamples(users, examples, scheme), "The site"))
     console.print(f"copy {out / SITE_FILE} to the hub, and start a run there with --site {SITE_FILE}", soft_wrap=True)
 
 
@@ -95,6 +101,8 @@ def up(
     mix = given_clients(clients)
     check_clients(mix)
     configure("site")
+    # The site's labeller publishes the labels of an open run as soon as it has joined.
+    print_notice(SEEN_BY_SITES)
     store = folder / DEFAULT_STORE
     system = running_site(
         folder,

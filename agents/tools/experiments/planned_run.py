@@ -29,6 +29,7 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_defaults import check_model
+from fedbus.agents.runtime.run_control.data_notices import data_notices
 from fedbus.agents.runtime.run_control.run_file import RunFileError, run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.simulation.devices_by_name import with_files
@@ -137,17 +138,28 @@ def with_seed(run: PlannedRun, seed: int) -> PlannedRun:
 
 
 def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
-    """Return the notices that all protected runs share, and the other warnings with the labels of their runs."""
-    protected = {run.label: run for run in runs if run.config.protection is not None}
+    """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
+    every = {run.label: run for run in runs}
+    of_protection = {
+        label: protection_notices(
+            run.config, load_manifest(run.sources.artifacts, verify=False).trainable_count, is_simulated=True
+        )
+        for label, run in every.items()
+        if run.config.protection is not None
+    }
+    of_data = {label: data_notices(run.config, run.sources) for label, run in every.items()}
+    return [*_merged(of_data), *_merged(of_protection)]
+
+
+def _merged(by_label: Mapping[str, Sequence[Notice]]) -> list[Notice]:
     labels: dict[Notice, list[str]] = {}
-    for label, run in protected.items():
-        parameters = load_manifest(run.sources.artifacts, verify=False).trainable_count
-        for notice in protection_notices(run.config, parameters, is_simulated=True):
+    for label, notices in by_label.items():
+        for notice in notices:
             labels.setdefault(notice, []).append(label)
     return [
-        notice if len(own) == len(protected) else Notice(f"{some_of(own, 3)}: {notice.text}", True)
+        notice if len(own) == len(by_label) else notice._replace(text=f"{some_of(own, 3)}: {notice.text}")
         for notice, own in labels.items()
-        if notice.is_warning or len(own) == len(protected)
+        if notice.is_warning or len(own) == len(by_label)
     ]
 
 

@@ -1,0 +1,111 @@
+"""Describe what a run changes, leaves out or shares of a person's own data. The bundled sample needs no such lines."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+
+from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
+from fedbus.agents.runtime.location import SEEN_BY_SITES, read_site
+from fedbus.agents.runtime.run_control.data_defaults import BY_USER, UserExamples, manifest_in, partition_for, users_in
+from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.data.dataset import MANIFEST_NAME, Dataset
+from fedbus.data.partition import Partition, partition
+from fedbus.data.wording import count_of, listed
+
+
+class DataNotice(Notice):
+    """A notice about a person's data, and not about the protection of a run."""
+
+
+def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
+    """Return the notices of a run with these files. Return none if the files are unusable, which the start reports."""
+    with suppress(FedbusError, OSError):
+        sites = [read_site(path) for path in sources.sites]
+        users = config.users - sum(len(site.users) for site in sites)
+        lines = [
+            f"Site {site.site} uses {site.examples:,} of its {site.examples + site.unused:,} examples; to use more, "
+            "run fedbus site prepare there with other --users and --examples."
+            for site in sites
+            if site.unused
+        ]
+        if not is_sample(sources.users):
+            chosen = UserExamples(users, config.images_per_user, sources.partition)
+            lines.append(unused_in(sources.users, chosen, config.seed))
+        elif not sites:
+            return []
+        elif users > 0:
+            lines.append(
+                f"The bundled sample adds {count_of(users, 'user')} to those of the sites; --users 0 "
+                f"(users = {config.users - users} in files and programs) trains only at the sites."
+            )
+        if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
+            lines.append(
+                "The models are evaluated on the bundled sample; --held-out (sources.held_out) names your own."
+            )
+        return [*(DataNotice(line, True) for line in lines if line), *_label_and_site_notices(config, bool(sites))]
+    return []
+
+
+def stored_data_notices(config: RunConfig, dataset: RunDataset) -> list[Notice]:
+    """Return the notices of a run that reuses a stored dataset. That dataset has no record of unused examples."""
+    # A stored dataset does not name its source, so the sample is recognised by its classes.
+    is_own = dataset.has_sites or dataset.classes != manifest_in(DEFAULT_HELD_OUT_DATA).classes
+    return _label_and_site_notices(config, dataset.has_sites) if is_own else []
+
+
+def _label_and_site_notices(config: RunConfig, has_sites: bool) -> list[Notice]:
+    notices: list[Notice] = [DataNotice(SEEN_BY_SITES, True)] if has_sites else []
+    if config.labelling.provider == "truth" and (rate := config.labelling.error_rate):
+        text = f"The run replaces {100 * rate:.3g}% of the labels by wrong ones; --label-noise 0 (labelling.error_rate)"
+        notices.append(DataNotice(f"{text} keeps them.", True))
+    return notices
+
+
+def unused_in(folder: Path, chosen: UserExamples, seed: int) -> str:
+    """Return ``describe_unused`` for a run's partition. The result is cached, because forms and sweeps ask repeatedly.
+
+    Raises:
+        PartitionError: the dataset cannot be partitioned in this way.
+    """
+    return _unused_in(folder.absolute(), (folder / MANIFEST_NAME).stat().st_mtime_ns, chosen, seed)
+
+
+@lru_cache(maxsize=256)
+def _unused_in(folder: Path, changed_ns: int, chosen: UserExamples, seed: int) -> str:
+    dataset = Dataset(folder, manifest_in(folder))
+    owned = partition(dataset, *chosen, seed=seed) if chosen.users else []
+    return describe_unused(dataset, owned, chosen, "The run", key=" (examples_per_user)")
+
+
+def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, subject: str, *, key: str = "") -> str:
+    """Return a sentence on the examples and classes that no user gets, or an empty text if all are used.
+
+    Args:
+        owned: the result of the partition ``chosen``.
+        subject: the beginning of the sentence.
+        key: follows ``--examples``, for readers who do not use options.
+    """
+    manifest, used = dataset.manifest, {index for indices in owned for index in indices}
+    if len(used) == len(dataset):
+        return ""
+    text = f"{subject} uses {len(used):,} of the {len(dataset):,} training examples of {manifest.name}"
+    lost = {entry.label for entry in manifest.images} - {manifest.images[index].label for index in used}
+    if used and not (manifest.has_windows or manifest.quantity) and (names := sorted(filter(None, lost))):
+        text += f", and none with the label {listed(names, 3)}"
+    if chosen.partition == BY_USER:
+        more = partition_for(manifest, users=len(users_in(manifest)), partition=BY_USER)
+    else:
+        # Other schemes with owners do not fill their users, so an average cannot be recommended.
+        most = 0 if chosen.partition.startswith("by-") or not used else len(dataset) // chosen.users
+        more = chosen._replace(examples=min(most, MAX_IMAGES_PER_USER))
+    options = [f"--users {more.users}"] if more.users > chosen.users else []
+    options += [f"--examples {more.examples}{key}"] if more.examples > chosen.examples else []
+    remedy = f"set {' and '.join(options)}" if options else f"change --users and --examples{key}"
+    return f"{text}; to use more, {remedy}."
