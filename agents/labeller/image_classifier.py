@@ -21,7 +21,7 @@ from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.hub import loading
-from fedbus.data.wording import listed, some_of
+from fedbus.data.wording import listed, short, some_of
 
 log = logging.getLogger(__name__)
 _MODES = {1: "L", 3: "RGB"}
@@ -34,10 +34,12 @@ class ImageClassifier:
     Args:
         source: name of the model on the Hugging Face hub, or a folder written by ``save_pretrained``.
         classes: the classes to choose from.
-        min_probability: probability that the best of these classes must have. Other images get no label.
+        min_probability: probability that the best of these classes must have, among all classes of the model. Other
+            images get no label.
 
     Attributes:
         version: identifies the model's weights, its image processor, the classes and ``min_probability``.
+        notice: sentences for the operator if the model knows only some of the classes, else an empty text.
 
     Raises:
         LabelModelError: the model cannot be loaded, is not an image classifier, or knows none of the classes.
@@ -64,11 +66,19 @@ class ImageClassifier:
                 f"{source} knows none of the classes: it has {listed(names)}, and the images have {listed(classes)}",
                 hint="use a model that was trained on these classes",
             )
-        if (known := len(set(found.values()))) < len(classes):
-            log.warning("%s knows %d of the %d classes, and gives each image one of these", source, known, len(classes))
+        self._names = list(dict.fromkeys(classes[index] for index in found.values()))
+        self.notice = ""
+        if unknown := sorted(set(classes) - set(self._names)):
+            self.notice = (
+                f"the labeller's model knows only {len(self._names)} of the {len(classes)} classes, so no image gets "
+                f"these labels: {short(listed(unknown), 300)}. Rename the classes, or use a model that has them"
+            )
+            log.warning(self.notice)
         self._model, self._min_probability = model.eval(), min_probability
         self._mode = _MODES.get(getattr(model.config, "num_channels", 3), "RGB")
-        self._known, self._names = list(found), [classes[index] for index in found.values()]
+        place = {name: at for at, name in enumerate(self._names)}
+        self._known, self._places = list(found), torch.tensor([place[classes[index]] for index in found.values()])
+        self._is_one_to_one = len(self._names) == len(names)
         self.version = self._digest()
 
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
@@ -82,7 +92,11 @@ class ImageClassifier:
         pictures = [Image.fromarray(image[..., 0] if is_grey else image).convert(self._mode) for image in images]
         with torch.inference_mode():
             logits = self._model(**self._processor(pictures, return_tensors="pt")).logits
-        probabilities, indices = logits[:, self._known].softmax(dim=1).max(dim=1)
+        # The softmax has all classes of the model. Of two shared classes alone, one would always get 50 % or more.
+        shared = logits.double().softmax(dim=1)[:, self._known]
+        # Several classes of the model can match the same class, which gets the sum of their probabilities.
+        summed = shared.new_zeros(len(images), len(self._names)).index_add(1, self._places, shared)
+        probabilities, indices = summed.max(dim=1)
         return [
             Answer(self._names[index], "" if probability >= self._min_probability else "unknown")
             for probability, index in zip(probabilities.tolist(), indices.tolist(), strict=True)
@@ -90,6 +104,9 @@ class ImageClassifier:
 
     def _digest(self) -> str:
         settings = [self._processor.to_json_string(), self._known, self._names, self._min_probability]
+        if not self._is_one_to_one:
+            # Earlier versions took the softmax over the shared classes. Their cached answers hold only one to one.
+            settings.append(self._places.tolist())
         digest = hashlib.sha256(json.dumps(settings).encode())
         for tensor in self._model.state_dict().values():
             digest.update(tensor.contiguous().numpy())

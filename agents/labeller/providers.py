@@ -91,12 +91,14 @@ class Provider:
         users_at_once: number of users to label in parallel. Their labels are published together.
         prompt_version: version of the prompt, or None if the provider has no prompt.
         check_cost: raises ``CostLimitError`` if labelling these users is expected to cost more than the limit.
+        notice: what the operator has to know about the labels, or an empty text.
     """
 
     label: LabelUser
     users_at_once: int
     prompt_version: str | None = None
     check_cost: Callable[[Sequence[UserShard]], Awaitable[None]] = _is_free
+    notice: str = ""
 
 
 def truth_provider(labeller: SimulatedLabeller) -> Provider:
@@ -152,6 +154,7 @@ class ModelLabeller:
 
     def __init__(self, classifier: ImageClassifier, cache: AnswerCache, on_answers: Callable[[int], None]) -> None:
         self._classifier, self._cache, self._on_answers = classifier, cache, on_answers
+        self.notice = classifier.notice
 
     async def answers(self, images: Images) -> list[Answer]:
         """Return the class of each image, uint8 [height, width, channels]. Equal images are classified once."""

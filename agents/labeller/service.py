@@ -201,7 +201,9 @@ class Labeller:
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
             async with model_labeller(dataset.classes, spec, self._settings) as labeller:
                 # Users share the cores, so labelling several at once is not faster.
-                yield Provider(labels_from(labeller.answers, self._images, matcher), users_at_once=1)
+                yield Provider(
+                    labels_from(labeller.answers, self._images, matcher), users_at_once=1, notice=labeller.notice
+                )
         else:
             # Report a missing key before the import, which takes seconds on a busy machine. In a thread, it does not
             # stop the heartbeats.
@@ -245,7 +247,11 @@ class Labeller:
         run = started.run
         # If an event is too large, ``fitting`` truncates the model's answers about images without a label.
         events = [
-            fitting(images_labelled(started, user, user_labels, prompt_version=provider.prompt_version))
+            fitting(
+                images_labelled(
+                    started, user, user_labels, prompt_version=provider.prompt_version, notice=provider.notice
+                )
+            )
             for user, user_labels in zip(users, labels, strict=True)
         ]
         crash_point("labeller.decided")

@@ -111,12 +111,13 @@ def reconstruct_answers(labelled: ImagesLabelled, classes: Sequence[str]) -> lis
 
 
 def images_labelled(
-    started: RunStarted, user: UserShard, labels: UserLabels, *, prompt_version: str | None = None
+    started: RunStarted, user: UserShard, labels: UserLabels, *, prompt_version: str | None = None, notice: str = ""
 ) -> ImagesLabelled:
     """Return the event that publishes a user's labels in this run.
 
     Args:
         prompt_version: the version of the prompt, if a vision model gave the labels.
+        notice: what the operator has to know about the labels.
     """
     spec = started.config.labelling
     return ImagesLabelled(
@@ -130,4 +131,5 @@ def images_labelled(
         prompt_version=prompt_version,
         prompt_tokens=labels.prompt_tokens,
         completion_tokens=labels.completion_tokens,
+        notice=notice,
     )

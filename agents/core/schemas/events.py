@@ -148,6 +148,7 @@ class ImagesLabelled(Payload):
     prompt_version: str | None = Field(default=None, max_length=64, description="version of the prompt, for openai")
     prompt_tokens: int = Field(default=0, ge=0, description="tokens sent to the model for this user")
     completion_tokens: int = Field(default=0, ge=0, description="tokens that the model generated for this user")
+    notice: ShortText = optional("", "for the operator, if the image classifier knows only some of the classes")
 
 
 class HelperJoined(Payload):

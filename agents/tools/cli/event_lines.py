@@ -61,8 +61,10 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{attack}{_protection(view)}"
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
-        case ImagesLabelled():
-            return _labelled(view)
+        case ImagesLabelled() as data:
+            # The notice comes with the first user, so that the operator can cancel a long labelling.
+            notice = data.notice if len(view.labelled) == 1 else ""
+            return "; ".join(filter(None, (_labelled(view), notice))) or None
         # Late and repeated updates are rejected in normal operation, so they get no line.
         case UpdateRejected() as data if data.code not in HARMLESS_REJECTIONS:
             return _rejected(data, view)

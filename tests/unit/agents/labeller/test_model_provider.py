@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from pathlib import Path
 from typing import Any
 
@@ -9,9 +11,10 @@ import numpy as np
 import pytest
 import torch
 from PIL import Image
-from transformers import ViTForImageClassification, ViTImageProcessor, ViTModel, pipeline
+from transformers import AutoImageProcessor, ViTForImageClassification, ViTImageProcessor, ViTModel, pipeline
 
 from fedbus.agents.core.labels.errors import LabelModelError, NothingLabelledError
+from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller import providers
 from fedbus.agents.labeller import providers as model_provider
@@ -102,7 +105,39 @@ async def test_the_most_probable_of_the_known_classes_is_chosen(
     assert [entry.label for entry in found.manifest.images] == [
         "bee" if row[bee] > row[eel] else "eel" for row in logits
     ]
-    assert "knows 2 of the 3 classes" in caplog.text
+    assert "knows only 2 of the 3 classes, so no image gets these labels: zebra." in caplog.text
+
+
+def with_probabilities(folder: Path, probabilities: dict[str, float]) -> str:
+    """Save a model that gives every image these probabilities."""
+    model = ViTForImageClassification.from_pretrained(saved(folder))
+    model.config.id2label = dict(enumerate(probabilities))
+    model.config.label2id = {name: at for at, name in enumerate(probabilities)}
+    model.classifier.weight.data.zero_()
+    model.classifier.bias.data = torch.tensor(list(probabilities.values())).log()
+    model.save_pretrained(folder)
+    return str(folder)
+
+
+def test_the_limit_counts_the_classes_that_the_run_lacks(tmp_path: Path) -> None:
+    names = {"banana": 0.1, "orange": 0.05, "screen": 0.35, "tabby, cat": 0.25, "tomcat, cat": 0.25}
+    model, image = with_probabilities(tmp_path, names), np.zeros((8, 8, 3), np.uint8)
+    assert ImageClassifier(model, ("orange", "banana"), 0.4).classify([image]) == [Answer("banana", "unknown")]
+    assert ImageClassifier(model, ("orange", "banana"), 0.09).classify([image]) == [Answer("banana", "")]
+    assert ImageClassifier(model, ("screen", "cat"), 0.4).classify([image]) == [Answer("cat", "")]
+
+
+@pytest.mark.parametrize(("classes", "is_kept"), [(CLASSES, True), (("bee", "eel"), False)])
+def test_earlier_cached_answers_count_only_if_all_classes_are_shared(
+    model: Path, classes: tuple[str, ...], is_kept: bool
+) -> None:
+    processor = AutoImageProcessor.from_pretrained(model).to_json_string()
+    earlier = hashlib.sha256(json.dumps([processor, list(map(CLASSES.index, classes)), classes, 0.4]).encode())
+    for tensor in ViTForImageClassification.from_pretrained(model).state_dict().values():
+        earlier.update(tensor.numpy())
+    classifier = ImageClassifier(str(model), classes, 0.4)
+    assert (classifier.version == earlier.hexdigest()) == is_kept
+    assert classifier.notice == ""
 
 
 async def test_an_interrupted_labelling_continues_where_it_stopped(

@@ -163,6 +163,15 @@ def test_who_looks_on_sees_each_step(recorded_run: Recording) -> None:
     assert "round 1: new model of 3 updates; base model: accuracy 40.0% on own images" in steps
 
 
+def test_the_notice_of_a_labeller_is_shown_once_with_the_first_user() -> None:
+    view, lines = RunView(RUN), []
+    users = [labelled(f"u{at}").model_copy(update={"notice": "it knows 2 classes"}) for at in range(3)]
+    for at, data in enumerate((run_started(config(users=3)), *users), start=1):
+        view.fold(stored := Stored(at, START, new_event(data, source="test")))
+        lines.append(detailed_line(stored, view) or "")
+    assert ["it knows 2 classes" in line for line in lines] == [False, True, False, False]
+
+
 def test_images_that_a_classifier_left_out_name_the_setting() -> None:
     view, run = RunView(RUN), config(users=1).model_copy(update={"labelling": LabellingSpec(provider="model:a/b")})
     unsure = labelled("u0").model_copy(
