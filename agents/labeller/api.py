@@ -36,7 +36,7 @@ from fedbus.agents.labeller.api_errors import (
 from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.costs import Budget, Estimate, Hold, estimate, read_models
 from fedbus.agents.labeller.prompt import NoReply, Prompt, Reply, read_reply
-from fedbus.agents.labeller.request_form import RequestForm
+from fedbus.agents.labeller.request_form import STORE, RequestForm
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import uses_proxy
 from fedbus.bus.errors import FedbusError
@@ -183,8 +183,8 @@ class LabelApi:
                 raise self._stopped_by
             reply = await self._exchange(messages, parameters, expected.images)
             # Not every server reports the tokens.
-            used = self._facts.cost(reply.prompt_tokens, reply.completion_tokens) if reply.prompt_tokens else None
-            cost = used if used is not None else expected.cost or 0.0
+            used = self._facts.cost(reply.prompt_tokens, reply.completion_tokens, cached=reply.cached_tokens)
+            cost = (used if reply.prompt_tokens else expected.cost) or 0.0
             self._prompt_factor = max(self._prompt_factor, reply.prompt_tokens / expected.prompt_tokens)
             return reply
         except openai.APIError as error:
@@ -271,11 +271,17 @@ class LabelApi:
             return None
         if kind == "request" and self.form.refused_own(error) is None:
             # The message may not show whether the image is the reason. A request with a grey image does.
-            other = await self._reply_about(np.full_like(images[0], _GREY), parameters)
+            grey = np.full_like(images[0], _GREY)
+            other = await self._reply_about(grey, parameters)
             if other is not None:
                 self.form.restore_limit()
                 log.warning("the API refused an image, which gets no label: %s", self._messages.text(error))
                 return Reply(None, "refused", other.prompt_tokens, other.completion_tokens)
+            # Some servers refuse a parameter that they do not know, without naming it.
+            plain = {name: value for name, value in parameters.items() if name != STORE}
+            if STORE in parameters and await self._reply_about(grey, plain) and self.form.leave_out(STORE, parameters):
+                self.form.restore_limit()
+                return None
         self._refusal = self._messages.refusal(error, kind, parameter=self.form.refused_own(error))
         raise self._refusal from None
 

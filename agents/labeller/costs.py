@@ -41,6 +41,10 @@ _MESSAGE_TOKENS = 12
 _MOST_PATCHES = 2_500
 """Maximum number of patches in an image at high detail, as for GPT-6. A photo of 12 megapixels is shrunk to 57 x 43
 patches. These are 2,942 tokens at 1.2 per patch."""
+_CACHED_FROM = 1_024
+"""Tokens from which OpenAI writes a prompt into its cache, without being asked to."""
+_WRITE_FACTOR = 1.25
+"""Price of such a token divided by that of other input, for an entry without ``cache_write``. It is that of GPT-6."""
 Detail = Literal["low", "high"]
 T = TypeVar("T")
 
@@ -52,6 +56,8 @@ class ModelFacts(BaseModel):
 
     input: float | None = Field(default=None, ge=0)
     output: float | None = Field(default=None, ge=0)
+    cache_read: float | None = Field(default=None, ge=0, description="input from the provider's cache; else as input")
+    cache_write: float | None = Field(default=None, ge=0, description="input that the provider writes into its cache")
     image_base: float = Field(default=0, ge=0, description="tokens of each image, whatever its size")
     image_tile: float = Field(default=0, ge=0, description="tokens of a 512-pixel tile, at high detail only")
     image_patch: float = Field(default=0, ge=0, description="tokens of a 32-pixel patch")
@@ -59,17 +65,28 @@ class ModelFacts(BaseModel):
     as_of: date | None = Field(default=None, description="the day on which the price was read")
     source: str = ""
 
-    def cost(self, prompt_tokens: int, completion_tokens: int) -> float | None:
-        """Return the price of these tokens in US dollars, or None if the model's price is unknown."""
+    def cost(
+        self, prompt_tokens: int, completion_tokens: int, *, cached: int = 0, per_request: int = 0
+    ) -> float | None:
+        """Return the price of these tokens in US dollars, or None if the model's price is unknown.
+
+        All tokens of a long prompt count as written into the provider's cache, except those that were read from it.
+
+        Args:
+            cached: the prompt tokens that were read from the provider's cache.
+            per_request: the prompt tokens of one request, if the tokens belong to several.
+        """
         if self.input is None or self.output is None:
             return None
-        return (prompt_tokens * self.input + completion_tokens * self.output) / _MILLION
+        write = _WRITE_FACTOR * self.input if self.cache_write is None else self.cache_write
+        new = max(write, self.input) if (per_request or prompt_tokens) >= _CACHED_FROM else self.input
+        read, cached = self.input if self.cache_read is None else self.cache_read, min(cached, prompt_tokens)
+        return ((prompt_tokens - cached) * new + cached * read + completion_tokens * self.output) / _MILLION
 
     def completion_tokens(self, dollars: float, prompt_tokens: int) -> int:
         """Return the number of completion tokens that a sum pays for after the prompt. The price must be known."""
-        assert self.input is not None
         assert self.output
-        return int((dollars * _MILLION - prompt_tokens * self.input) / self.output)
+        return int((dollars - (self.cost(prompt_tokens, 0) or 0.0)) * _MILLION / self.output)
 
 
 UNKNOWN_MODEL = ModelFacts.model_validate(_DEFAULT_IMAGE)
@@ -225,9 +242,11 @@ def estimate(
     requests = math.ceil(images / images_per_request)
     text = prompt.system + prompt.schema_text(min(images, images_per_request)) if images else ""
     per_image = image_tokens(like.shape[0], like.shape[1], prompt.detail, facts) + _MESSAGE_TOKENS
-    prompt_tokens = requests * (math.ceil(len(text) / CHARACTERS_PER_TOKEN) + 2 * _MESSAGE_TOKENS) + images * per_image
+    shared = math.ceil(len(text) / CHARACTERS_PER_TOKEN) + 2 * _MESSAGE_TOKENS
+    prompt_tokens = requests * shared + images * per_image
+    longest = shared + min(images, images_per_request) * per_image
     completion_tokens = images * prompt.answer_tokens + requests * _MESSAGE_TOKENS
-    cost = facts.cost(prompt_tokens, completion_tokens)
+    cost = facts.cost(prompt_tokens, completion_tokens, per_request=longest)
     return Estimate(images, requests, prompt_tokens, completion_tokens, cost)
 
 

@@ -250,6 +250,7 @@ class Reply:
         not_json: whether the reply is complete and has no JSON.
         is_reasoning: whether reasoning used up the token limit before the answer was complete.
         has_raised_limit: whether ``LabelApi`` has raised the token limit for that reason, so that a retry may help.
+        cached_tokens: those of the prompt tokens that the provider read from its cache.
     """
 
     answers: tuple[str, ...] | None
@@ -261,6 +262,7 @@ class Reply:
     not_json: bool = False
     is_reasoning: bool = False
     has_raised_limit: bool = False
+    cached_tokens: int = 0
 
 
 class NoReply(Exception):
@@ -295,6 +297,7 @@ _Tokens = Annotated[int, BeforeValidator(_count)]
 
 class _Details(BaseModel):
     reasoning_tokens: _Tokens = 0
+    cached_tokens: _Tokens = 0
 
 
 def _object(value: Any) -> Any:
@@ -305,6 +308,7 @@ def _object(value: Any) -> Any:
 class _Usage(BaseModel):
     prompt_tokens: _Tokens = 0
     completion_tokens: _Tokens = 0
+    prompt_tokens_details: Annotated[_Details, BeforeValidator(_object)] = _Details()
     completion_tokens_details: Annotated[_Details, BeforeValidator(_object)] = _Details()
 
 
@@ -330,13 +334,13 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
             raise NoReply(f"an error came back: {text}") from None
         raise NoReply(f"the response is not a chat completion: {describe_error(error)}") from None
     usage = completion.usage
-    tokens = (usage.prompt_tokens, usage.completion_tokens)
+    tokens, cached = (usage.prompt_tokens, usage.completion_tokens), usage.prompt_tokens_details.cached_tokens
     choice = completion.choices[0] if completion.choices else _Choice(message=_Message())
     if choice.message.refusal or choice.finish_reason == "content_filter":
-        return Reply(None, "refused", *tokens)
+        return Reply(None, "refused", *tokens, cached_tokens=cached)
     text = choice.message.content or ""
     try:
-        return Reply(tuple(prompt.read(text, images)), "", *tokens)
+        return Reply(tuple(prompt.read(text, images)), "", *tokens, cached_tokens=cached)
     except MalformedReply as error:
         is_cut = choice.finish_reason == "length"
         is_reasoning = is_cut and _is_reasoning(text, usage.completion_tokens_details.reasoning_tokens)
@@ -345,6 +349,7 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
             None,
             "failed",
             *tokens,
+            cached_tokens=cached,
             problem=f"{reason}: {text[:_SAMPLE]!r}",
             fewer_may_help=is_cut or error.incomplete,
             not_json=not (is_cut or error.incomplete),

@@ -17,6 +17,8 @@ MOST_RESERVE = 32_768
 """Maximum tokens allowed for reasoning. A model that needs more counts as unable to answer."""
 _RESERVE_GROWTH = 4
 """Factor by which the tokens for reasoning grow after each further reply that ran out of them."""
+STORE = "store"
+"""The parameter that asks the provider not to keep a request. It does not change the answers."""
 _LIMITS = ("max_completion_tokens", "max_tokens")
 """Names of the token limit: OpenAI's present one, and the older one, which some local servers need."""
 Format = Literal["json_schema", "json_object"] | None
@@ -40,7 +42,8 @@ class RequestForm:
         self._trial_limit: int | None = None
         """Limit for images in a request, tried after an unexplained refusal and lifted if an image was the cause."""
         self._own = own
-        self._parameters: dict[str, Any] = {"temperature": 0}
+        # Without ``store``, OpenAI keeps the requests of projects that log by default, with their images.
+        self._parameters: dict[str, Any] = {"temperature": 0, STORE: False}
         if reasoning_effort is not None:
             self._parameters["reasoning_effort"] = reasoning_effort
         self._format: Format = "json_schema"
@@ -98,7 +101,11 @@ class RequestForm:
         once.
         """
         name = refused_parameter(error, sent.keys())
-        if name is None or name in self._own:
+        return name is not None and self.leave_out(name, sent)
+
+    def leave_out(self, name: str, sent: Mapping[str, Any]) -> bool:
+        """Remove or replace a parameter that the server refused. Return False if the operator set it."""
+        if name in self._own:
             return False
         before = (self._format, self._limit_name, len(self._parameters))
         if name == "response_format":

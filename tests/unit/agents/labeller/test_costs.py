@@ -85,3 +85,17 @@ def test_the_prompt_version_changes_with_classes_and_detail_only():
     assert version == Prompt(("cat", "dog")).version
     assert len({version, Prompt(("cat", "dogs")).version, Prompt(("cat", "dog"), "high").version}) == 3
     assert len(version) <= 64
+
+
+def test_a_long_prompt_costs_more_unless_it_comes_from_the_cache():
+    assert LUNA.cost(1_023, 0) == pytest.approx(1_023 * 0.1e-6)
+    assert LUNA.cost(1_024, 0) == pytest.approx(1_024 * 0.125e-6)
+    assert LUNA.cost(3_000, 10, cached=2_000) == pytest.approx(1_000 * 0.125e-6 + 2_000 * 0.01e-6 + 10 * 0.5e-6)
+    assert LUNA.cost(3_000, 0, cached=9_000) == pytest.approx(3_000 * 0.01e-6)
+    assert GPT_4O.cost(3_000, 0) == pytest.approx(3_000 * 2.5e-6)
+
+
+@pytest.mark.parametrize(("side", "price"), [(28, 0.1e-6), (512, 0.125e-6)])
+def test_an_estimate_has_the_price_of_cache_writes_only_for_long_requests(side: int, price: float):
+    found = estimate(400, np.zeros((side, side, 3), np.uint8), Prompt(("a", "b"), "low"), LUNA, 4)
+    assert found.cost == pytest.approx(found.prompt_tokens * price + found.completion_tokens * 0.5e-6)

@@ -46,9 +46,9 @@ def test_a_file_adds_models_and_replaces_prices(tmp_path: Path):
     path = tmp_path / "prices.toml"
     path.write_text('[models."llava"]\ninput = 0.5\noutput = 1.5\n[models."gpt-6-luna"]\ninput = 1\noutput = 1\n')
     table = read_models(path)
-    assert table.facts("llava").cost(1_000_000, 1_000_000) == 2
+    assert table.facts("llava").cost(1_000_000, 1_000_000, per_request=1_000) == 2
     assert table.facts("llava").image_base == UNKNOWN_MODEL.image_base
-    assert table.facts("gpt-6-luna").cost(1_000_000, 0) == 1
+    assert table.facts("gpt-6-luna").cost(1_000_000, 0) == 1.25
     assert table.facts("gpt-4o") == read_models().facts("gpt-4o")
 
 

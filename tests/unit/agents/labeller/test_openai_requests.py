@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import resource
 from email.utils import formatdate
 from time import monotonic, time
@@ -261,3 +262,36 @@ async def test_requests_to_other_hosts_use_the_proxy_of_the_environment(
     labelling.settings = labelling.settings.model_copy(update={"openai_base_url": "http://labels.invalid/v1"})
     assert (await labelling.label(1)).labels == (1,)
     assert server.headers[0]["host"] == "labels.invalid"
+
+
+@pytest.mark.parametrize("cached", [0, 1_536])
+async def test_the_bill_with_cache_prices_comes_close_to_the_limit(
+    labelling: Labelling, server: LabelServer, cached: int
+):
+    price = ((2_000 - cached) * 0.125 + cached * 0.01 + 10 * 0.5) / 1e6
+    usage = {"prompt_tokens": 2_000, "completion_tokens": 10, "prompt_tokens_details": {"cached_tokens": cached}}
+    server.always = f"usage{json.dumps(usage)}"
+    labelling.settings = labelling.settings.model_copy(update={"max_cost": 0.002})
+    with pytest.raises(CostLimitError, match="spent"):
+        await labelling.label(*range(40), concurrency=1, images_per_request=1)
+    assert 0.0017 < len(server.requests) * price <= 0.002
+
+
+async def test_the_provider_is_asked_not_to_store_requests(labelling: Labelling, server: LabelServer):
+    server.script.append("filter")
+    await labelling.label(0, 1, 2, 3)
+    assert {request["store"] for request in server.requests} == {False}
+
+
+@pytest.mark.parametrize("message", ['Unknown name "store": Cannot find field.', "invalid request"])
+async def test_a_server_that_refuses_store_labels_without_it(labelling: Labelling, server: LabelServer, message: str):
+    refusal = Answered(400, {"error": {"message": message}})
+    server.provider = lambda request, _: refusal if "store" in request else None
+    assert (await labelling.label(*range(8), concurrency=2)).labels == (0, 1, 2, 3) * 2
+    assert "store" not in server.requests[-1]
+
+
+async def test_an_image_that_is_refused_without_a_reason_does_not_end_store(labelling: Labelling, server: LabelServer):
+    server.provider = lambda _, pixels: Answered(400, {"error": {"message": "no"}}) if 1 in pixels else None
+    assert (await labelling.label(0, 1, 2, 3, concurrency=1)).labels == (0, None, 2, 3)
+    assert {request["store"] for request in server.requests} == {False}
