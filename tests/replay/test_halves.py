@@ -97,3 +97,21 @@ def test_a_better_score_on_the_reported_half_is_noticed(path: Path) -> None:
         return data.model_copy(update={"updated_halves": Halves(selection=data.updated_halves.selection, report=best)})
 
     assert "the evaluation's updated_halves of round 2" in differences(changed(load_recording(path), flattered))
+
+
+def test_a_recording_with_the_auc_of_rounded_probabilities_is_accepted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def recorded(name: str) -> Recording:
+        config = run_of({"users": 2, "images_per_user": 5, "rounds": 1}, Path()).config
+        options = SimulationOptions(workers=1, keeps_updates=True, train=lambda parameters, _: 300 * parameters)
+        complete(record(simulate("run", config, sources(), options).bus, "run", tmp_path / name, include="all"))
+        return load_recording(tmp_path / name)
+
+    new = recorded("new.jsonl")
+    with monkeypatch.context() as earlier:
+        earlier.setattr("fedbus.agents.core.learning.scores._SATURATED_LOSS", float("inf"))
+        old = recorded("old.jsonl")
+    aucs = [RunView.of(recording.events).evaluations[1].updated.auc or 0 for recording in (old, new)]
+    assert abs(aucs[0] - aucs[1]) > 0.005
+    assert differences(old) == differences(new) == []

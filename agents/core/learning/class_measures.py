@@ -58,7 +58,7 @@ def aucs(
     ranks in the parts, so each probability is sorted only once.
 
     Args:
-        probabilities: [n, classes].
+        probabilities: [n, classes], or other numbers with the same order in each column.
         labels: [n].
         parts: indices of examples. Each example is in exactly one part.
     """

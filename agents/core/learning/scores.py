@@ -34,6 +34,9 @@ _DIGITS = (3, 5, 9)
 """Significant digits of the limits in names. The first number with which all names differ is used."""
 MAX_LOSS = LARGEST_LOSS
 """Upper limit for the cross-entropy of one example in nats, so that a diverged model still has a finite loss."""
+_SATURATED_LOSS = 25.0
+"""Loss of an example from which the AUC ranks log-odds, which take longer. Probabilities round to 1 at log-odds of 37.
+Such a tie changes an AUC only if one of its examples is in another class, and then has a loss of that size."""
 _LOWEST = -2.0 * float(np.finfo(np.float32).max)
 """Replaces NaN and infinite logits. It is lower than every finite float32."""
 Indices = NDArray[np.int64]
@@ -193,6 +196,8 @@ class ModelScores:
     ``fit`` is present if the model estimates a quantity. The classes are then ranges of the quantity. ``backdoor`` is
     that of ``Score``. ``halves`` has the scores on each half of the examples, if there are enough, and
     ``measures_of_halves`` their results by class, which no event stores. The details store ``report_half``.
+
+    ``by_probability`` has the scores of earlier versions of fedbus if their AUC can differ. Only replays need it.
     """
 
     by_class: ClassScores
@@ -202,6 +207,7 @@ class ModelScores:
     halves: Halves | None = None
     measures_of_halves: tuple[ClassMeasures, ...] = field(default=(), compare=False)
     report_half: ClassMeasures | None = field(default=None, compare=False)
+    by_probability: ModelScores | None = field(default=None, compare=False)
 
     @property
     def examples(self) -> int:
@@ -240,10 +246,20 @@ def scores(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScore
 
     NaN and infinite logits count as lower than all others.
     """
-    classes = logits.shape[1]
     predicted, own_losses, probabilities = _softmax(logits, labels)
+    found = _scores(predicted, own_losses, probabilities, labels)
+    if own_losses.max() < _SATURATED_LOSS:
+        return found
+    return replace(_scores(predicted, own_losses, _log_odds(logits), labels), by_probability=found)
+
+
+def _scores(
+    predicted: Indices, own_losses: NDArray[np.float64], ranked: NDArray[np.float64], labels: NDArray[np.int64]
+) -> ModelScores:
+    """Return the scores for the results of ``_softmax``. ``ranked`` [n, classes] has the order of the probabilities."""
+    classes = ranked.shape[1]
     halves = halves_of(len(labels)) or ()
-    auc, *auc_of_parts = aucs(probabilities, labels, halves or [np.arange(len(labels))])
+    auc, *auc_of_parts = aucs(ranked, labels, halves or [np.arange(len(labels))])
     cells = np.bincount(labels * classes + predicted, minlength=classes * classes)
     whole = scores_of_counts(cells.reshape(classes, classes).tolist(), _mean_loss(own_losses), auc=auc)
     if not halves:
@@ -296,6 +312,15 @@ def _softmax(
     sums = np.exp(values, out=values).sum(axis=1)
     values /= sums[:, None]
     return predicted, np.minimum(np.log(sums) - own, MAX_LOSS), values
+
+
+def _log_odds(logits: NDArray[np.float32]) -> NDArray[np.float64]:
+    """Return log(p / (1 - p)) of each probability p [n, classes]. It keeps their order where they round to 0 or 1."""
+    values = np.where(np.isfinite(logits), logits.astype(np.float64), _LOWEST)
+    others = np.full_like(values, -np.inf)
+    others[:, 1:] = np.logaddexp.accumulate(values[:, :-1], axis=1)
+    others[:, :-1] = np.logaddexp(others[:, :-1], np.logaddexp.accumulate(values[:, :0:-1], axis=1)[:, ::-1])
+    return values - others
 
 
 def _mean_loss(own_losses: NDArray[np.float64]) -> float:

@@ -94,7 +94,7 @@ class LabellerReplay:
         except LabellingError as error:
             outcome.differ(stored.sequence, "labeller", what, data, error.message)
             return
-        expected = images_labelled(self._started, user, labels, prompt_version=data.prompt_version)
+        expected = images_labelled(self._started, user, labels, prompt_version=data.prompt_version, notice=data.notice)
         for field in ImagesLabelled.model_fields:
             recorded, replayed = getattr(data, field), getattr(expected, field)
             outcome.compare(stored.sequence, "labeller", f"{what} ({field})", recorded, replayed)
@@ -277,6 +277,9 @@ class EvaluatorReplay:
         if parameters.size * 4 != size:
             raise ObjectCorruptError(f"{4 * parameters.size} bytes instead of {size}")
         scores = self._held_out(parameters)
+        # Older evaluators ranked probabilities even where these round to 0 or 1.
+        if (older := scores.by_probability) and _auc_distance(older, recorded) < _auc_distance(scores, recorded):
+            scores = dataclasses.replace(older, backdoor=scores.backdoor)
         if _is_close(scores.loss, recorded.loss):
             scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)
         # Older evaluators recorded no AUC.
@@ -284,6 +287,11 @@ class EvaluatorReplay:
             by_class = scores.by_class.model_copy(update={"auc": recorded.by_class.auc})
             scores = dataclasses.replace(scores, by_class=by_class)
         return scores
+
+
+def _auc_distance(replayed: ModelScores, recorded: ModelScores) -> float:
+    pairs = zip(replayed.by_class.auc, recorded.by_class.auc, strict=False)
+    return sum(abs((new or 0.0) - (old or 0.0)) for new, old in pairs)
 
 
 def _score_to_expect(replayed: Score, recorded: Score) -> Score:

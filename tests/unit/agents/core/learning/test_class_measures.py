@@ -87,3 +87,23 @@ def test_settings_without_a_criterion_are_stored_as_before():
 )
 def test_a_rare_class_has_at_most_a_quarter_of_the_average(examples, rare):
     assert rare_classes(examples) == rare
+
+
+@pytest.mark.parametrize("factor", [100, 1e4, 1e30])
+def test_the_auc_does_not_tie_where_probabilities_round_to_0_or_1(factor):
+    generator = np.random.default_rng(3)
+    labels = generator.integers(0, 2, 200)
+    logits = (generator.normal(size=(200, 2)) + np.eye(2)[labels]).astype(np.float32)
+    # With two classes, a factor does not change the order of the probabilities.
+    expected, found = scores(logits, labels), scores(logits * np.float32(factor), labels)
+    assert found.by_class.auc == pytest.approx(expected.by_class.auc, abs=1e-12)
+    assert found.halves.report.auc == pytest.approx(expected.halves.report.auc, abs=1e-12)
+    assert found.by_probability.score.auc < expected.score.auc - 0.01
+
+
+def test_log_odds_rank_several_classes_as_their_probabilities_do():
+    generator = np.random.default_rng(4)
+    labels, logits = generator.integers(0, 5, 200), generator.normal(size=(200, 5)).astype(np.float32)
+    logits[0, labels[0]] = np.nan
+    found = scores(logits, labels)
+    assert found.by_class.auc == pytest.approx(found.by_probability.by_class.auc, abs=1e-12)
