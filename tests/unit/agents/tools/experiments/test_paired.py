@@ -16,15 +16,14 @@ from fedbus.agents.tools.experiments.paired import (
     interval_text,
     paired_difference,
     pairs_to_detect,
-    quantile,
     verdict,
 )
 
 
-@pytest.mark.parametrize("freedom", [1, 2, 3, 4, 9, 10, 199, 200, 201, 1000])
-def test_quantiles_are_those_of_scipy(freedom: int):
-    for probability in (0.5, 0.8, 0.975, 0.995):
-        assert quantile(probability, freedom) == pytest.approx(stats.t.ppf(probability, freedom), rel=1e-6, abs=1e-9)
+@pytest.mark.parametrize("seeds", [3, 4, 10, 1_000, 1_500_000])
+def test_the_detectable_difference_has_a_power_of_80_percent(seeds: int):
+    shift = detectable(0.02, seeds) / 0.02 * math.sqrt(seeds)
+    assert stats.nct.sf(stats.t.ppf(0.975, seeds - 1), seeds - 1, shift) == pytest.approx(0.8, abs=1e-5)
 
 
 @pytest.mark.parametrize("seeds", [3, 5, 10])
