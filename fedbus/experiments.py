@@ -94,15 +94,19 @@ class Sweep(_Experiment):
     def _repr_html_(self) -> str:
         return as_html(text_table(self._results))
 
-    def table(self) -> Any:
+    def table(self, metric: Metrics = None) -> Any:
         """Return a data frame of pandas or polars, with a row for each combination of settings.
 
         Numbers of the grid are numbers.
 
+        Args:
+            metric: One name or several, as for ``fedbus.compare``. The frame then has only their columns. Without it,
+                the frame has every metric of every class, as ``results.csv`` does: hundreds of columns.
+
         Raises:
             PackageMissingError: Neither pandas nor polars is installed.
         """
-        return as_frame(self._results.table(typed=True))
+        return as_frame(self._showing(metric).table(typed=True, only=measures_of(metric)))
 
     def runs(self) -> Any:
         """Return a data frame of pandas or polars, with a row for each run and the SHA-256 of its final model.

@@ -123,14 +123,15 @@ class SweepResults:
             return entry.labels
         return [dimension.value_of(label) for dimension, label in zip(self.sweep.dimensions, entry.labels, strict=True)]
 
-    def table(self, *, typed: bool = False) -> ResultTable:
+    def table(self, *, typed: bool = False, only: Sequence[Measure] = ()) -> ResultTable:
         """Return a row for each combination of settings. Accuracies are fractions of 1.
 
         Args:
             typed: whether the settings keep their types. Otherwise, they are texts, as in ``text_table``.
+            only: the measures that get columns. Default: all.
         """
         columns = self._setting_columns(typed=typed) | {"seeds": int}
-        measures = [*BASIC.values(), *self._further]
+        measures = list(dict.fromkeys(only)) or [*BASIC.values(), *self._further]
         for measure in measures:
             key = measure.key(self.metric)
             columns |= {f"{key}_mean": float, f"{key}_std": float}

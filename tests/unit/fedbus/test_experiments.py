@@ -33,6 +33,10 @@ def test_a_sweep_and_a_comparison_share_their_runs(tmp_path: Path) -> None:
     table = result.table()
     assert table["seeds"].tolist() == [1, 1]
     assert table["strategy"].tolist() == ["fedavg", f"{__name__}:Own"]
+    few = result.table(["final", "loss"])
+    scores = ["final_accuracy_mean", "final_accuracy_std", "final_loss_mean", "final_loss_std"]
+    assert list(few.columns) == ["strategy", "seeds", *scores, "central"]
+    assert few.equals(table[few.columns])
     assert len(set(result.runs()["model_sha256"])) == 1
     assert "| fedavg " in result.markdown()
     assert "<td>fedavg</td>" in result._repr_html_()
