@@ -175,6 +175,9 @@ class RoundView:
     @property
     def counted(self) -> int:
         """The number of updates that count so far."""
+        if not self.tasks and self.rules.closed is not None:
+            # Simulations with the user's own data have no events about single users.
+            return self.rules.closed.accepted
         return sum(self.counts[state] for state in _COUNTING)
 
     @property

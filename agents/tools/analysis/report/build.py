@@ -343,7 +343,7 @@ def _accepted_tasks(view: RoundView) -> list[TaskView]:
 
 
 def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> RoundReport:
-    accepted, cost = len(_accepted_tasks(view)), run.cost.rounds.get(view.number)
+    accepted, cost = view.counted, run.cost.rounds.get(view.number)
     closed, published, failed = view.rules.closed, view.rules.published, view.rules.failed
     return RoundReport(
         round=view.number,

@@ -22,9 +22,11 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, QuorumSpec, RunConfig, StragglerSpec
+from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.replay import replay_run
+from fedbus.agents.tools.analysis.tables import round_rows
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError, UserTask
 from fedbus.agents.tools.simulation.devices import FleetSpec, SimulatedFleet
 from fedbus.agents.tools.simulation.learner import EngineLearner, Vector
@@ -231,6 +233,7 @@ def test_a_function_with_its_own_data_needs_none_of_the_users():
     run = simulated(small(users=3_000, fraction=0.01), train=shifted, own_data=True)
     assert [data.updates for data in events_of(run, ModelPublished)] == [30, 30]
     assert events_of(run, TaskAssigned, UpdateSubmitted) == []
+    assert [row.updates_accepted for row in round_rows(RunView.of(run.bus.log))] == [0, 30, 30]
 
 
 def test_a_function_with_its_own_data_gets_no_examples():
