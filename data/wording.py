@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
@@ -9,6 +10,7 @@ SHOWN = 40
 """Maximum characters of a cell in a message. A cell may have a whole text."""
 _FEW_NOTES = 3
 """Largest number of notes of one kind that are not summarised."""
+_MARKDOWN = re.compile(r"([\\`*_\[\]<>|~$&])")
 Note = Callable[[str], object]
 """Takes a sentence about what was guessed, merged, skipped or left out."""
 Progress = Callable[[str, int, int | None], None]
@@ -18,6 +20,16 @@ Progress = Callable[[str, int, int | None], None]
 def printable(name: str) -> str:
     """Return a file name with bytes that are not UTF-8 as escapes such as ``\\udcff``, so that it can be printed."""
     return name.encode("utf-8", "backslashreplace").decode()
+
+
+def one_line(text: str) -> str:
+    """Replace control characters and line breaks, which would end a row of a table."""
+    return "".join(character if character.isprintable() else " " for character in text)
+
+
+def markdown_text(text: str) -> str:
+    """Return a text as Markdown that shows it as it is, within a line or a cell."""
+    return _MARKDOWN.sub(r"\\\1", one_line(text))
 
 
 def size_text(count: int) -> str:

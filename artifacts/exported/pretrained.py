@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -23,7 +24,7 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing
 from fedbus.data.images.processors import PLAIN, steps_of
 from fedbus.data.tokens import TOKENIZER_NAME
-from fedbus.data.wording import some_of
+from fedbus.data.wording import markdown_text, some_of
 
 CONFIG, WEIGHTS, PROCESSOR, CARD = "config.json", "model.safetensors", "preprocessor_config.json", "README.md"
 ADAPTER_CONFIG, ADAPTER_WEIGHTS = "adapter_config.json", "adapter_model.safetensors"
@@ -203,7 +204,11 @@ def write_adapter(folder: Path, manifest: ArtifactManifest, weights: Weights) ->
 
 def write_card(folder: Path, manifest: ArtifactManifest, about: str) -> Path:
     """Write the model card as README.md. Its front matter declares the licence to model hubs. Return the path."""
-    card = f"---\nlicense: {manifest.model.licence.lower()}\n---\n\n# {manifest.name}\n\n{about}\n"
+    licence = manifest.model.licence.lower()
+    if not re.fullmatch(r"[a-z][\w.+-]*", licence):
+        # JSON is also YAML. Hubs expect several licences as a list.
+        licence = json.dumps(licence.split(", ") if re.fullmatch(r"[\w.+-]+(, [\w.+-]+)+", licence) else licence)
+    card = f"---\nlicense: {licence}\n---\n\n# {markdown_text(manifest.name)}\n\n{about}\n"
     return _write(folder / CARD, card.encode())
 
 

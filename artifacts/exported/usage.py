@@ -27,7 +27,7 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
 )
 from fedbus.data.tokens import TOKENIZER_NAME
-from fedbus.data.wording import some_of
+from fedbus.data.wording import markdown_text, some_of
 
 PICTURE = "picture.jpg"
 ROWS = "rows.csv"
@@ -119,12 +119,12 @@ def _columns(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
         "| --- | --- | --- |",
     ]
     for name, mean, deviation in zip(names, scaling.mean, scaling.deviation, strict=True):
-        # Line breaks and vertical bars in a column name would break the table.
-        cell = " ".join(name.split()).replace("|", "\\|")
-        lines.append(f"| {cell} | {mean:.9g} | {deviation:.9g} |")
+        lines.append(f"| {markdown_text(name)} | {mean:.9g} | {deviation:.9g} |")
     if quantity_in(model):
         return "\n".join(lines)
-    return "\n".join([*lines, "", f"The classes, in the order of the logits: {some_of(model.classes, 100)}."])
+    return "\n".join(
+        [*lines, "", f"The classes, in the order of the logits: {markdown_text(some_of(model.classes, 100))}."]
+    )
 
 
 def _preprocessing(manifest: ArtifactManifest) -> str:

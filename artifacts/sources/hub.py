@@ -32,9 +32,6 @@ CHECKPOINT = re.compile(r"checkpoint-(\d+)")
 """Name of a folder that a Trainer of transformers writes, with the number of its step."""
 
 
-_CARD_LICENCE = re.compile(r"\A---\s*\n(?:.*\n)*?license:\s*(\S+)", re.MULTILINE)
-
-
 _HINT = "check the spelling; name a folder written by save_pretrained, or a model on a hub that this machine can reach"
 _TIMM = "timm"
 # Seconds to wait for the hub's answer.
@@ -203,7 +200,15 @@ def tokenizer_file(source: str) -> Path | None:
 
 
 def card_licence(source: str) -> str:
-    """Return the licence in the front matter of a model card, or "unknown"."""
+    """Return the licence in the front matter of a model card, several with commas between them, or "unknown"."""
+    import yaml
+
     card = optional_file(source, "README.md")
-    match = _CARD_LICENCE.search(read_text(card)) if card else None
-    return match.group(1) if match else "unknown"
+    front = re.match(r"\s*---\s*\n(.*?)\n---", read_text(card), re.DOTALL) if card else None
+    try:
+        facts = yaml.load(front[1], yaml.BaseLoader) if front else None
+    except (yaml.YAMLError, RecursionError):
+        facts = None
+    found = facts.get("license") if isinstance(facts, dict) else None
+    names = found if isinstance(found, list) else [found]
+    return ", ".join(name for name in names if name and isinstance(name, str)) or "unknown"

@@ -45,6 +45,7 @@ from fedbus.bus.process.files import check_output, sha256_of, temporary_folder, 
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import Scaling, TableSchema, schema_file
+from fedbus.data.wording import markdown_text
 
 INFERENCE, PARAMETERS = "inference.onnx", "parameters.f32"
 ABOUT = "Trained by federated learning:"
@@ -177,7 +178,8 @@ def _privacy_in_words(started: RunStarted) -> str:
         return "The run had masked updates, but no noise. The model has no differential privacy."
     return (
         f"The run had masked updates with noise. For each user, its rounds have at most ε = {terms.epsilon:g} at "
-        f"δ = {terms.delta:g}. That covers neither the model that it started from nor the held-out examples."
+        f"δ = {terms.delta:g}, compared with updates of zeros. That covers neither the model that it started from nor "
+        "the held-out examples."
     )
 
 
@@ -294,10 +296,10 @@ def write_model(
     """
     name = f"global model after round {model.round}" if model.round else "base model"
     about = (
-        f"{ABOUT} this is the {name} of the fedbus run {model.run}. "
+        f"{ABOUT} this is the {name} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."
     )
-    about = f"{about}\n\n{score_in_words(model)}".rstrip()
+    about = f"{about}\n\n{markdown_text(score_in_words(model))}".rstrip()
     about = f"{about}\n\n{model.privacy}".rstrip()
     onnx = INFERENCE if ExportFormat.ONNX in forms else ""
     # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.

@@ -10,9 +10,10 @@ from typing import Any, NamedTuple
 from rich import box
 from rich.table import Table
 
+from fedbus.data.wording import markdown_text, one_line
+
 NONE = "–"
 """Shown instead of a missing value."""
-_MARKDOWN = re.compile(r"([\\`*_\[\]<>|~$&])")
 _LATEX_OPTION = re.compile(r"^ *([\[*])")
 _LATEX = {
     "\\": r"\textbackslash{}",
@@ -75,14 +76,14 @@ def as_html(table: TextTable) -> str:
 
 def as_markdown(table: TextTable) -> str:
     """Return the table as Markdown. Its texts stay text."""
-    lines = [[_markdown(cell) for cell in row] for row in (table.headings, *table.rows)]
+    lines = [[markdown_text(cell) for cell in row] for row in (table.headings, *table.rows)]
     widths = [max(3, *map(len, column)) for column in zip(*lines, strict=True)]
     rule = ["-" * width if at < table.labels else "-" * (width - 1) + ":" for at, width in enumerate(widths)]
     padded = [
         [f"{cell:{'<' if at < table.labels else '>'}{widths[at]}}" for at, cell in enumerate(row)] for row in lines
     ]
     text = "".join(f"| {' | '.join(row)} |\n" for row in (padded[0], rule, *padded[1:]))
-    return f"{text}\n{_markdown(table.caption)}\n"
+    return f"{text}\n{markdown_text(table.caption)}\n"
 
 
 def as_latex(table: TextTable) -> str:
@@ -103,20 +104,11 @@ def as_latex(table: TextTable) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _markdown(text: str) -> str:
-    return _MARKDOWN.sub(r"\\\1", _one_line(text))
-
-
 def _latex(text: str) -> str:
-    return "".join(_LATEX.get(character, character) for character in _one_line(text))
+    return "".join(_LATEX.get(character, character) for character in one_line(text))
 
 
 def _latex_row(cells: Sequence[str]) -> str:
     text = " & ".join(map(_latex, cells))
     # After the end of a row or a rule, LaTeX would read these characters as an option of that command.
     return _LATEX_OPTION.sub(r"{\1}", text) + r" \\"
-
-
-def _one_line(text: str) -> str:
-    """Replace control characters and line breaks, which would end a row."""
-    return "".join(character if character.isprintable() else " " for character in text)

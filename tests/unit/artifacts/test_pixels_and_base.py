@@ -15,6 +15,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
+from fedbus.artifacts.sources.hub import card_licence
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base, replace_head
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import HELD_OUT, USERS
@@ -152,3 +153,19 @@ def test_an_image_classifier_keeps_its_head_only_for_its_own_classes(tmp_path: P
         assert base.model.classifier.weight.equal(trained.classifier.weight[order])
         assert base.model.classifier.bias.equal(trained.classifier.bias[order])
     assert load_base(str(tmp_path), classes=("cat", "dog", "fox")).origin["fresh_head"]
+
+
+@pytest.mark.parametrize(
+    ("front", "licence"),
+    [
+        ('license: "mit"  # see below', "mit"),
+        ("license:\n- apache-2.0\n- 'mit'", "apache-2.0, mit"),
+        ("license: [mit]", "mit"),
+        ("license:\ntags: [vision]", "unknown"),
+        ("tags: [vision]\n---\nlicense: mit", "unknown"),
+        ("license: [", "unknown"),
+    ],
+)
+def test_the_licence_of_a_card_is_read_as_yaml(tmp_path: Path, front: str, licence: str) -> None:
+    (tmp_path / "README.md").write_text(f"---\n{front}\n---\n# Tiny\n")
+    assert card_licence(str(tmp_path)) == licence

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import yaml
 from PIL import Image
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
@@ -23,11 +24,14 @@ from fedbus.agents.tools.analysis.model_export import (
 )
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.inference import InferenceModel
+from fedbus.artifacts.exported.pretrained import write_card
 from fedbus.artifacts.exported.usage import PICTURE, usage
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import input_of
+from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.artifacts.weights import read_weights
 from fedbus.data.images.decoding import read_image
+from fedbus.data.tables.schema import Scaling
 
 CROPPING = {"size": {"shortest_edge": 32}, "do_center_crop": True, "crop_size": 28, "resample": 3}
 
@@ -113,3 +117,19 @@ def test_an_impossible_format_is_not_exported_and_leaves_no_files(bundled: Artif
     with pytest.raises(ModelExportError, match="cannot be merged"):
         write_model(grouped, tmp_path / "out", bases=(DEFAULT_ARTIFACTS,))
     assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.parametrize(
+    ("licence", "declared"),
+    [("MIT", "mit"), ("mit, apache-2.0", ["mit", "apache-2.0"]), ("ask: me\n#1", "ask: me\n#1")],
+)
+def test_names_stay_text_in_the_card(bundled: ArtifactManifest, tmp_path: Path, licence: str, declared: object) -> None:
+    classes = ("<b>x</b>", "*y*\n# z")
+    spec = VectorSpec(architecture="linear", values=1, classes=classes, parameters_total=4, licence=licence)
+    manifest = bundled.model_copy(update={"model": spec, "name": "<i>m</i>"})
+    about = usage(manifest, pretrained=False, scaling=Scaling(mean=(0,), deviation=(1,), columns=("<u>|[a](b)",)))
+    _, front, text = write_card(tmp_path, manifest, about).read_text().split("---\n", 2)
+    assert yaml.safe_load(front) == {"license": declared}
+    assert r"# \<i\>m\</i\>" in text
+    assert r"| \<u\>\|\[a\](b) |" in text
+    assert r"logits: \<b\>x\</b\>, \*y\* # z." in text
