@@ -11,7 +11,7 @@ x is the model. m starts at 0 and v at tau^2, the smallest value that the paper 
 and rounded to float32 once. The third line uses the rounded m and v, so that the step can be recomputed from the
 published state.
 
-Flower starts v at 0. With its default for tau, 1e-9, this makes no difference.
+Flower starts v at 0. That changes the first steps of values whose delta is not far above tau.
 """
 
 from __future__ import annotations
