@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import io
+import json
+import shutil
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pytest
@@ -60,3 +64,38 @@ async def test_the_browser_prepares_images_as_data_prepare_does(
             difference = np.abs(np.reshape(pixels, prepared.shape) - prepared.astype(float)).mean()
             assert difference < TOLERANCE, (side, resizing)
         await page.close()
+
+
+def a_grainy_photo(width: int, height: int) -> bytes:
+    """Return a colour gradient with strong noise, which remains if a browser skips pixels while it shrinks."""
+    across, down = np.meshgrid(np.linspace(70, 185, width), np.linspace(70, 185, height))
+    pixels = np.stack([across, down, 255 - across], axis=-1).astype(np.int16)
+    pixels += np.random.default_rng(1).integers(-70, 71, pixels.shape, np.int16)
+    file = io.BytesIO()
+    Image.fromarray(pixels.astype(np.uint8)).save(file, "BMP")
+    return file.getvalue()
+
+
+async def in_firefox(url: str, expression: str) -> Any:
+    firefox = shutil.which("firefox-esr") or shutil.which("firefox")
+    if firefox is None:
+        pytest.fail("Firefox is missing: install Debian's package firefox-esr")
+    script = Path(__file__).with_name("firefox_value.mjs")
+    node = await asyncio.create_subprocess_exec(
+        "node", script, firefox, url, expression, stdout=asyncio.subprocess.PIPE
+    )
+    output, _ = await node.communicate()
+    assert node.returncode == 0
+    return json.loads(output)
+
+
+async def test_chromium_and_firefox_smooth_a_grainy_photo_as_pillow_does(chromium: Browser, harness_page: Path) -> None:
+    photo, side = a_grainy_photo(1600, 1200), 96
+    prepared = read_image(io.BytesIO(photo), ImageFormat(size=side, channels=3), Resizing(shortest_edge=side))
+    target = {"height": side, "width": side, "channels": 3, "resizing": {"shortest_edge": side, "whole": None}}
+    expression = f"window.squared('/objects/photo', {json.dumps(target)})"
+    async with serve(harness_page, {"photo": photo}, isolated=False) as site, await chromium.new_page() as page:
+        await page.goto(url := f"{site.url}/harness.html")
+        drawn = {"chromium": await page.evaluate(expression), "firefox": await in_firefox(url, expression)}
+    for browser, pixels in drawn.items():
+        assert np.abs(np.reshape(pixels, prepared.shape) - prepared.astype(float)).mean() < TOLERANCE, browser

@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { Guess } from '../training/own_examples';
+import { drawCentre } from '../training/shrink';
 import './bars.css';
 
 interface ButtonProps {
@@ -43,8 +44,8 @@ export function Picture({ photo, name, side }: { photo: Blob; name: string; side
   useEffect(() => {
     let isShown = true;
     void createImageBitmap(photo).then((bitmap) => {
-      if (isShown) canvas.current?.getContext('2d')!.drawImage(bitmap, 0, 0, side, side);
-      bitmap.close();
+      if (isShown && canvas.current) drawCentre(canvas.current.getContext('2d')!, bitmap);
+      else bitmap.close();
     });
     return () => void (isShown = false);
   }, [photo]);

@@ -1,4 +1,5 @@
 /** Shrinks the photos of a camera, so that a page can keep many of them. */
+import { drawCentre } from '../training/shrink';
 
 /** Height and width of a shrunken photo, in pixels. The model takes no more. */
 const SIDE = 256;
@@ -9,12 +10,9 @@ export async function shrunk(photo: ImageBitmapSource): Promise<Blob | null> {
   if (bitmap === null) return null;
   const canvas = Object.assign(document.createElement('canvas'), { width: SIDE, height: SIDE });
   const context = canvas.getContext('2d')!;
-  const side = Math.min(bitmap.width, bitmap.height);
-  context.imageSmoothingQuality = 'high';
   // Transparent areas become white.
   context.fillStyle = '#fff';
   context.fillRect(0, 0, SIDE, SIDE);
-  context.drawImage(bitmap, (bitmap.width - side) / 2, (bitmap.height - side) / 2, side, side, 0, 0, SIDE, SIDE);
-  bitmap.close();
+  drawCentre(context, bitmap);
   return new Promise((resolve) => canvas.toBlob(resolve, 'image/jpeg', 0.9));
 }

@@ -3,6 +3,7 @@ import { CheckError } from '../schemas/checks';
 import type { ImageSpec, Manifest, Resizing } from '../schemas/generated/manifest';
 import { resizingOf, sidesOf } from './manifest';
 import type { Images } from './safetensors';
+import { drawShrunk } from './shrink';
 
 /** The images that a model takes, and how they are made from larger ones. */
 export interface Target {
@@ -32,7 +33,6 @@ export async function toImages(
   const size = height * width * channels;
   const data = new Uint8Array(files.length * size);
   const context = new OffscreenCanvas(width, height).getContext('2d', { willReadFrequently: true })!;
-  context.imageSmoothingQuality = 'high';
   for (const [index, file] of files.entries()) {
     const isReady = needsNoDrawing(file, target);
     if (!isReady) await beforeDrawing?.();
@@ -77,8 +77,7 @@ function draw(bitmap: ImageBitmap, target: Target, context: OffscreenCanvasRende
   // Transparent areas become white.
   context.fillStyle = '#fff';
   context.fillRect(...area);
-  context.drawImage(bitmap, ...area);
-  bitmap.close();
+  drawShrunk(context, bitmap, area);
   return context.getImageData(0, 0, width, height);
 }
 

@@ -1,4 +1,5 @@
 /** The fields in which a visitor gives examples: pictures from files or the camera, and lines of text or numbers. */
+import { drawCentre } from '../../training/shrink';
 import { type About, type Example, FedbusError } from '../client';
 import { button, counted, h } from './view';
 
@@ -90,12 +91,8 @@ export function upload(area: HTMLElement, multiple: boolean, onFiles: (files: Fi
 export async function thumbnail(picture: Blob): Promise<HTMLCanvasElement | null> {
   const bitmap = await createImageBitmap(picture).catch(() => null);
   if (bitmap === null) return null;
-  const { width, height } = bitmap;
-  const side = Math.min(width, height);
   const canvas = h('canvas', 'picture', { width: THUMBNAIL, height: THUMBNAIL });
-  const context = Object.assign(canvas.getContext('2d')!, { imageSmoothingQuality: 'high' });
-  context.drawImage(bitmap, (width - side) / 2, (height - side) / 2, side, side, 0, 0, THUMBNAIL, THUMBNAIL);
-  bitmap.close();
+  drawCentre(canvas.getContext('2d')!, bitmap);
   return canvas;
 }
 
