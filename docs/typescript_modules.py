@@ -113,6 +113,7 @@ MODULES = {
             "BYTES": ("Size of the vocabulary of texts whose tokens are bytes.", len(BYTES)),
             "OWN_HELPER": ("Name of the helper that the operator runs.", protection.OWN_HELPER),
             "LARGEST_USEFUL_EPSILON": ("A larger ε is not called a promise.", LARGEST_USEFUL_EPSILON),
+            "DEFAULT_DELTA": ("The δ at which clients judge the ε of a run.", protection.DEFAULT_DELTA),
             "DEFAULT_NOISE": ("Noise multiplier of a protected run without a budget.", protection.DEFAULT_NOISE),
             "DEFAULT_MIN_USERS": ("Fewest users in a sum of a protected run by default.", protection.DEFAULT_MIN_USERS),
             "MIN_CLIP_NORM": ("Smallest norm to which clients clip.", protection.MIN_CLIP_NORM),

@@ -77,7 +77,7 @@ def main() -> None:
     )
     demands.add_argument("--min-noise", type=float, help="smallest noise multiplier")
     demands.add_argument("--min-users", type=int, help="fewest users in a sum")
-    demands.add_argument("--max-epsilon", type=float, help="largest ε of a run")
+    demands.add_argument("--max-epsilon", type=float, help="largest ε of a run, at δ = 0.00001, compared with zeros")
     arguments = parser.parse_args()
     configure(arguments.name, json=ProcessSettings().log_json)
     try:

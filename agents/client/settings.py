@@ -58,7 +58,7 @@ class DemandSettings(BaseSettings):
         default=None,
         gt=0,
         allow_inf_nan=False,
-        description="native clients train only for runs with at most this ε, at δ = 0.00001",
+        description="native clients train only for runs with at most this ε, at δ = 0.00001 and compared with zeros",
     )
 
     @field_validator("helpers")

@@ -15,11 +15,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from fedbus.agents.core.learning.augment import default_augmentation
+from fedbus.agents.core.privacy.accounting import epsilon_of
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task, masked_bytes
 from fedbus.agents.core.privacy.masks import key_stream
 from fedbus.agents.core.privacy.seals import SealContext, open_seal, public_key_of, sign, to_text
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.protection import SignedStatement, Statement, TaskProtection
+from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, SignedStatement, Statement, TaskProtection
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
@@ -50,6 +51,11 @@ def protection_cases() -> Case:
         ],
         "statement": {"private_key": IDENTITIES["north"].private_bytes_raw().hex(), **_signed("north").model_dump()},
         "tasks": _tasks(),
+        # The noise, the sums, and ε compared with zeros and with any other updates.
+        "epsilons": [
+            [noise, sums, epsilon_of(noise, sums, DEFAULT_DELTA), epsilon_of(noise / 2, sums, DEFAULT_DELTA)]
+            for noise, sums in ((0.601, 1), (0.5, 2), (0.5, 10), (1.3, 3), (12, 1), (0.9, 40), (1_000, 1))
+        ],
     }
 
 

@@ -5,6 +5,9 @@ Gaussian mechanism. k of them with the noise multiplier z are exactly one with t
 al. 2019, arXiv 1905.02383), whose ε follows from Balle and Wang 2018 (arXiv 1805.06530), theorem 8. The noise is
 discrete, but its standard deviation is at least 4,000 steps, where the difference is far below the rounding of ε.
 
+If the user's uploads are replaced by any others, they differ by up to twice the clip norm. The ε for that is the one of
+half the noise. The page states it for a person's own examples.
+
 Only one helper's noise counts, because the others may cheat. Sampling earns nothing, because the log names the users
 of each round. Results are rounded to the safe side, which also hides differences between CPUs.
 """
@@ -16,7 +19,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from fedbus.agents.core.schemas.protection import DEFAULT_NOISE, OWN_HELPER, ProtectionSpec
+from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, DEFAULT_NOISE, OWN_HELPER, ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 
 LARGEST_USEFUL_EPSILON = 10.0
@@ -53,6 +56,11 @@ class Terms:
     def epsilon(self) -> float | None:
         """The ε that no user exceeds in the whole run, or None without noise."""
         return self.epsilon_after(self.max_participations)
+
+    @property
+    def is_weak(self) -> bool:
+        """Whether the noise is too weak for a promise. As in clients, the default δ counts, not the run's."""
+        return not is_within(LARGEST_USEFUL_EPSILON, DEFAULT_DELTA, self.noise, self.max_participations or 1)
 
 
 def terms_of(config: RunConfig) -> Terms:

@@ -5,6 +5,7 @@ The client believes only what helpers have signed, and its own ``ClientPolicy``.
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.privacy.accounting import is_within
+from fedbus.agents.core.privacy.accounting import epsilon_of, is_within
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, SEED_BYTES, add_masks, to_integers
 from fedbus.agents.core.privacy.seals import SealContext, StatementError, seal, verified
 from fedbus.agents.core.schemas.events import TaskAssigned
@@ -42,7 +43,8 @@ class ClientPolicy:
             do no harm, because one honest helper is enough.
         min_noise: the smallest noise multiplier.
         min_users: the smallest number of users in a sum.
-        max_epsilon: the largest ε of a run. It is computed for the default δ, because a larger δ would lower it.
+        max_epsilon: the largest ε of a run, compared with updates of zeros. It is computed for the default δ, because
+            a larger δ would lower it.
     """
 
     requires_protection: bool = False
@@ -108,8 +110,10 @@ def _check_policy(run: str, keys: Mapping[str, str], promised: Statement, policy
         )
     most = policy.max_epsilon
     if most is not None and not is_within(most, DEFAULT_DELTA, promised.noise, promised.max_participations):
+        has = epsilon_of(promised.noise, promised.max_participations, DEFAULT_DELTA) if promised.noise else math.inf
         raise ProtectionRefusedError(
-            f"the run {run} has too little noise for ε = {most:g} at δ = {DEFAULT_DELTA:g}, which this client requires"
+            f"the run {run} has too little noise for ε = {most:g} at δ = {DEFAULT_DELTA:g}, which this client "
+            f"requires: its ε is {has:g}, compared with updates of zeros"
         )
 
 

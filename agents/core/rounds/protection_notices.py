@@ -19,7 +19,7 @@ from fedbus.agents.core.privacy.masks import MAX_PARAMETERS, report_deviation
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError, check_protection
 from fedbus.agents.core.rounds.unmasking import MAX_REPORT_DEVIATION
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.protection import OWN_HELPER
+from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, OWN_HELPER
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 
@@ -155,6 +155,9 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
         yield f"An ε above {LARGEST_USEFUL_EPSILON:g} is too weak for a formal promise. --epsilon sets a smaller one."
     if terms.delta * config.users >= 1:
         yield f"A δ that is not below 1 / users allows revealing a user: use --delta {0.1 / config.users:.0e}."
+    elif terms.is_weak and terms.epsilon <= LARGEST_USEFUL_EPSILON:
+        judged = epsilon_of(terms.noise, terms.max_participations, DEFAULT_DELTA)
+        yield f"Clients judge ε at δ = {DEFAULT_DELTA:g}. There it is {judged:g}, too weak for a formal promise."
     if earlier is not None and earlier.protection is not None and terms_of(earlier).noise:
         total = epsilon_together(terms, terms_of(earlier))
         yield f"This run spends a new budget. With all rounds of the earlier run, the two have ε = {total:g} together."

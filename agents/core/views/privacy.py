@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from pydantic import Field
 
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON, Terms, terms_of
+from fedbus.agents.core.schemas.protection import DEFAULT_DELTA
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.values import Frozen
 
@@ -22,7 +23,8 @@ NOTES = {
     "asynchronous": "The run is asynchronous, so the operator can give each user another model.",
     "dataset": "The run's dataset is on the server. Masks protect only examples that stay on a client.",
     "no_noise": "The run adds no noise, so it makes no formal promise. A sum can reveal examples.",
-    "weak": f"With a planned ε above {LARGEST_USEFUL_EPSILON:g}, the noise is too weak for a formal promise.",
+    "weak": f"With a planned ε above {LARGEST_USEFUL_EPSILON:g} at δ = {DEFAULT_DELTA:.5f}, the noise is too weak for "
+    "a formal promise.",
     "epsilon": "ε limits what the sums reveal about a user, compared with empty updates. Smaller is more private.",
     "own_epsilon": "ε does not hold against the operator.",
     "no_model": "Helpers have answered for round {round}, which has no model. ε so far leaves that round out.",
@@ -93,7 +95,7 @@ def _notes(view: RunView, terms: Terms) -> Iterator[str]:
     if terms.epsilon is None:
         yield NOTES["no_noise"]
         return
-    if terms.epsilon > LARGEST_USEFUL_EPSILON:
+    if terms.is_weak:
         yield NOTES["weak"]
     elif is_live:
         yield NOTES["epsilon" if outside else "own_epsilon"]

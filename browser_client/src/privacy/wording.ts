@@ -2,7 +2,8 @@
  * Explains a run's protection to the person at the device. Every sentence must hold for the given terms, so change one
  * only together with the threat model in docs/privacy.md.
  */
-import { LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
+import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
+import { epsilonOf } from './epsilon';
 import type { Offer } from './offer';
 import { outsideHelpers, type Policy, type Terms, whyRefused } from './policy';
 
@@ -121,7 +122,7 @@ function promises(terms: Terms, own: string | null): readonly string[] {
   return [
     `Your update is masked on this device. The operator gets only the sum of at least ${min_users} updates${withNoise}. ` +
       `The operator and ${helpers} would have to work together to see yours${withoutNoise}.`,
-    aboutNoise(terms),
+    aboutNoise(terms, own),
     'This assumes that the page does what it says and that the other users are real. Whoever serves the page controls ' +
       'its code, and the operator controls the users.' +
       (own === null
@@ -133,15 +134,19 @@ function promises(terms: Terms, own: string | null): readonly string[] {
   ];
 }
 
-function aboutNoise({ noise, epsilon, delta, max_participations }: Terms): string {
-  if (noise === 0 || epsilon === null) {
+function aboutNoise(terms: Terms, own: string | null): string {
+  const { noise, max_participations } = terms;
+  if (noise === 0) {
     return 'This run adds no noise. Examples can be rebuilt from a sum, and your update from the difference of two sums.';
   }
+  // Own examples replace those of a simulated user, so the alternative to their update is another update.
+  const epsilon = epsilonOf(terms, own === null ? 1 : 2);
+  const compared = `δ = ${DEFAULT_DELTA}, compared with ${own === null ? 'updates of zeros' : `other ${own}`}`;
   if (epsilon <= LARGEST_USEFUL_EPSILON) {
-    const figures = `ε = ${epsilon}, δ = ${delta}, for the whole run`;
+    const figures = `ε = ${epsilon} for the whole run, ${compared}`;
     return `The noise limits what the models reveal about your updates (${figures}). A smaller ε is more private.`;
   }
-  const weak = `too weak for a formal promise (ε = ${Math.ceil(epsilon)}).`;
+  const weak = `too weak for a formal promise (ε = ${Math.ceil(epsilon)}, ${compared}).`;
   // An operator can repeat one model in all rounds, and average their noise.
   return noise / Math.sqrt(max_participations) >= TRIED_NOISE
     ? `The noise stopped the reconstructions that we tried. It is ${weak}`

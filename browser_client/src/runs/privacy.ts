@@ -2,6 +2,7 @@
  * The privacy of a protected run: its figures, and sentences on what they do and do not promise. Mirrors
  * agents/core/views/privacy.py, but takes noise and planned ε from the helpers' statements instead of computing them.
  */
+import { epsilonOf } from '../privacy/epsilon';
 import { LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
 import { PRIVACY_NOTES as NOTES } from '../schemas/generated/events';
 import type { Statement } from '../schemas/generated/protocol';
@@ -44,7 +45,7 @@ export function privacyNotes(view: RunView): readonly string[] {
   if (isLive) notes.push(NOTES.dataset);
   if (terms === null) return notes;
   if (terms.epsilon === null) return [...notes, NOTES.no_noise];
-  if (terms.epsilon > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
+  if (epsilonOf(terms, 1) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
   else if (isLive) notes.push(outside.length === 0 ? NOTES.own_epsilon : NOTES.epsilon);
   for (const { round, summed_at, model } of view.finished_at === null ? [] : view.rounds.values()) {
     if (summed_at.size > 0 && model === null) notes.push(NOTES.no_model.replace('{round}', String(round)));

@@ -10,6 +10,7 @@ const SEES = 'the server sees your update, and for simple models it can rebuild 
 const TRIED = 'The noise stopped the reconstructions that we tried.';
 const PROMISE = 'limits what the models reveal about your updates';
 const METHOD = 'This run shows the method. Its examples are on the server.';
+const EIGHT = { noise: 0.601, max_participations: 1 };
 const FORBIDDEN = /anonym|end-to-end|zero-knowledge|nobody can see|cannot be rebuilt|complian|secure aggregation/i;
 
 /** A name, the offer, the noun for own examples, and what the summary must and must not contain. */
@@ -35,14 +36,30 @@ const CASES: readonly [string, Offer, string | null, string[], string[]][] = [
       METHOD,
       'only the sum of at least 10 updates, with noise',
       'The operator and the helper north would have to work together to see yours without noise.',
-      `${TRIED} It is too weak for a formal promise (ε = 47).`,
+      `${TRIED} It is too weak for a formal promise (ε = 47, δ = 0.00001, compared with updates of zeros).`,
       'Whoever serves the page controls its code, and the operator controls the users.',
     ],
     [PROMISE, 'asynchronous'],
   ],
   ['two outside helpers', open({}, ['north', 'south']), null, ['The operator and the helpers north and south'], []],
-  ['ε of 10', open({ epsilon: 10 }), null, [`${PROMISE} (ε = 10, δ = 0.00001, for the whole run)`], ['too weak']],
-  ['ε above 10', open({ epsilon: 10.001 }), null, ['too weak for a formal promise (ε = 11)'], [PROMISE]],
+  [
+    'ε of 8',
+    open(EIGHT),
+    null,
+    [`${PROMISE} (ε = 7.988 for the whole run, δ = 0.00001, compared with updates of zeros)`],
+    ['too weak'],
+  ],
+  ['ε of 8 for own examples', open(EIGHT), 'rows', ['(ε = 20, δ = 0.00001, compared with other rows)'], [PROMISE]],
+  ['twice that noise', open({ ...EIGHT, noise: 1.202 }), 'rows', [`${PROMISE} (ε = 7.988 `, 'with other rows'], []],
+  ['ε of just 10', open({ ...EIGHT, noise: 0.5 }), null, [`${PROMISE} (ε = 9.998 `], ['too weak']],
+  ['ε above 10', open({ ...EIGHT, noise: 0.499 }), null, ['too weak for a formal promise (ε = 11,'], [PROMISE]],
+  [
+    'a large δ',
+    open({ noise: 0.5, max_participations: 2, epsilon: 9.858, delta: 0.01 }),
+    null,
+    ['too weak for a formal promise (ε = 16, δ = 0.00001,'],
+    [PROMISE],
+  ],
   ['little noise', open({ noise: 0.4 }), null, ['The noise is too weak for a formal promise'], [TRIED]],
   ['many rounds', open({ max_participations: 12 }), null, ['may be able to rebuild examples'], [TRIED]],
   ['no noise', open({ noise: 0, epsilon: null }), null, ['adds no noise', 'to see yours.'], ['ε', 'with noise', TRIED]],

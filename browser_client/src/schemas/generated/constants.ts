@@ -49,6 +49,8 @@ export const BYTES = 256;
 export const OWN_HELPER = 'own';
 /** A larger ε is not called a promise. */
 export const LARGEST_USEFUL_EPSILON = 10;
+/** The δ at which clients judge the ε of a run. */
+export const DEFAULT_DELTA = 1e-05;
 /** Noise multiplier of a protected run without a budget. */
 export const DEFAULT_NOISE = 0.5;
 /** Fewest users in a sum of a protected run by default. */

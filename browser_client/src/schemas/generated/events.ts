@@ -18,7 +18,7 @@ export const PRIVACY_NOTES = {
   asynchronous: 'The run is asynchronous, so the operator can give each user another model.',
   dataset: 'The run\'s dataset is on the server. Masks protect only examples that stay on a client.',
   no_noise: 'The run adds no noise, so it makes no formal promise. A sum can reveal examples.',
-  weak: 'With a planned ε above 10, the noise is too weak for a formal promise.',
+  weak: 'With a planned ε above 10 at δ = 0.00001, the noise is too weak for a formal promise.',
   epsilon: 'ε limits what the sums reveal about a user, compared with empty updates. Smaller is more private.',
   own_epsilon: 'ε does not hold against the operator.',
   no_model: 'Helpers have answered for round {round}, which has no model. ε so far leaves that round out.',
@@ -50,7 +50,12 @@ export const HelperJoined = record({ run: text(), helper: text(), signed: Signed
 export type HelperJoined = Checked<typeof HelperJoined>;
 
 /** The examples of one user were labelled. */
-export const ImagesLabelled = record({ run: text(), user: text(), labels: list(optional(integer(0))) });
+export const ImagesLabelled = record({
+  run: text(),
+  user: text(),
+  labels: list(optional(integer(0))),
+  notice: withDefault(text(), ''),
+});
 export type ImagesLabelled = Checked<typeof ImagesLabelled>;
 
 /** A helper has added up its masks of a round's users, with noise. */

@@ -74,6 +74,7 @@ def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
         ({"noise": 0}, None, "Without noise there is no promise"),
         ({}, None, "too weak for a formal promise"),
         ({"epsilon": 8, "delta": 0.001}, None, "use --delta 1e-04"),
+        ({"epsilon": 9.5, "delta": 0.0005}, None, "Clients judge ε at δ = 1e-05. There it is 11."),
         ({"epsilon": 8, "noise": 1.1}, None, "stop after round 3 of 10"),
         ({"epsilon": 8}, {"epsilon": 8}, "the two have ε = 12.25"),
         ({"epsilon": 0.9, "adaptive_clipping": True, "rounds": 100}, None, "it needs 1683 users"),
