@@ -201,7 +201,7 @@ def tokenizer_file(source: str) -> Path | None:
 
 def card_licence(source: str) -> str:
     """Return the licence in the front matter of a model card, several with commas between them, or "unknown"."""
-    import yaml
+    import yaml  # type: ignore[import-untyped]
 
     card = optional_file(source, "README.md")
     front = re.match(r"\s*---\s*\n(.*?)\n---", read_text(card), re.DOTALL) if card else None
