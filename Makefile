@@ -5,13 +5,13 @@ PY := $(VENV)/bin/python
 # pip would report that fedbus lacks onnxruntime where the training build takes its place.
 PIP_INSTALL := $(PY) -m pip install -q --disable-pip-version-check --no-warn-conflicts -c constraints.txt
 PAGE := browser_client
-# Where the machine has no Node, the environment has one.
-export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
+# Where the machine has no Node, the environment has one. .ci/programs.sh fills the last folder.
+export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 # Some machines forbid Python to keep compiled modules, and tests start hundreds of processes.
 export PYTHONDONTWRITEBYTECODE :=
 PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-dev demo example table wheel client test test-docs test-large test-upgrade test-versions lint format docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-dev demo example table wheel client check test test-slow test-full test-docs test-large test-upgrade test-versions lint format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
 
 help:           ## Say what can be made.
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
@@ -49,20 +49,35 @@ client: setup  ## Pack the npm package for other sites' pages: build/client/fedb
 	@rm -rf build/client
 	@$(VENV)/bin/fedbus client-package -o build/client $(ARGS)
 
-test:           ## Pass all tests: ruff, mypy, layers, tsc, Vitest, pytest with real broker and browser.
+# Most tests wait for processes rather than compute.
+WORKERS ?= 4
+SLOW := large or chaos or docs or upgrade
+# Runs the tests with the marks $(1). A worker keeps neighbouring tests, which share fixtures, until another has none left.
+pytest_of = $(PY) -m pytest -m "$(1)" -n $(WORKERS) --dist worksteal $(ARGS)
+
+check: setup-dev  ## Check style and types, and pass the tests that need no torch, broker, browser or other program.
+	@$(MAKE) --no-print-directory -j2 --output-sync=target lint light-tests
+
+test:           ## Pass lint, types and the ordinary tests, with real broker and browser; the main job is one of them.
 	@sh .ci/needs.sh test
 	@$(MAKE) --no-print-directory setup-dev
 	@$(MAKE) --no-print-directory -j2 --output-sync=target lint page-tests
 	@$(MAKE) --no-print-directory pytest
 
-test-docs: setup-dev  ## Type what README and documentation say, page by page, and run their programs.
-	@$(PY) -m pytest -m docs -n 2 --dist load $(ARGS)
+test-slow: setup-dev  ## Pass the slow tests of CI: large, chaos, docs and upgrade.
+	@$(call pytest_of,($(SLOW)) and not full)
 
-test-large: setup-dev  ## Pass the full-size cases (ViT-base, 346 MB), further whole runs and what takes long.
-	@$(PY) -m pytest -m large
+test-full: setup-dev  ## Pass what CI leaves out: full-size cases, and further architectures, crash points and releases.
+	@$(call pytest_of,full)
+
+test-docs: setup-dev  ## Type what README and documentation say, page by page, and run their programs.
+	@$(call pytest_of,docs)
+
+test-large: setup-dev  ## Pass further whole runs, and the comparisons of models and engines with torch.
+	@$(call pytest_of,large)
 
 test-upgrade: setup-dev  ## Install each released version with pip, leave runs and logins behind, and upgrade it.
-	@$(PY) -m pytest -m upgrade $(ARGS)
+	@$(call pytest_of,upgrade)
 
 test-versions: $(VENV)/bin/uv  ## Pass quick tests with the oldest allowed packages, and with the newest on Python 3.14.
 	@sh .ci/versions.sh $(ARGS)
@@ -97,10 +112,12 @@ format: setup-dev  ## Format the sources.
 page-tests: setup
 	@cd $(PAGE) && npm test --silent
 
-# Most tests wait for processes rather than compute. A file is one worker's: its tests share brokers and browsers.
-WORKERS ?= 4
+# A file is one worker's: its tests share brokers and browsers.
 pytest: setup-dev
-	@$(PY) -m pytest -m "not docs and not large and not chaos and not upgrade" -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+	@$(PY) -m pytest -m "not ($(SLOW) or full)" -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+
+light-tests: setup-dev
+	@$(PY) -m pytest -p tests.light -m "not ($(SLOW) or full)" -q -rfE -n 2 --dist worksteal tests/unit tests/property tests/replay
 
 bench: setup-dev  ## Measure, as ratios; prints tables and writes benchmarks/out/.
 	@$(PY) -m benchmarks $(ARGS)

@@ -22,6 +22,7 @@ from fedbus.artifacts.engines import why_no_training_build
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import Recording, load_recording
+from tests.matrix import mark_further_cases
 
 # Several test processes share the CPUs. OpenMP threads that wait by spinning would slow down all of them.
 os.environ["OMP_NUM_THREADS"] = "1"
@@ -78,7 +79,10 @@ for _name in ("COLUMNS", "LINES"):
     os.environ.pop(_name, None)
 
 
+# The option -m must find the marks that this hook adds.
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    mark_further_cases(items, has_all_cases=not any("[" in argument for argument in config.args))
     if hasattr(config, "workerinput"):
         items.sort(key=_start_order)
 

@@ -116,6 +116,7 @@ def random_images(count: int, side: int) -> tuple[list[Any], Tensor, list[int]]:
 @pytest.mark.large
 @pytest.mark.parametrize("device", ["wasm", "webgpu"])
 @pytest.mark.parametrize("optimizer", ["sgd", "adamw"])
+@pytest.mark.in_ci("sgd-wasm", "adamw-webgpu")
 async def test_a_cnn_learns_as_in_torch(
     server: Server, chromium: Browser, chromium_with_gpu: Browser, optimizer: str, device: str
 ) -> None:
@@ -251,6 +252,7 @@ async def test_a_hugging_face_text_classifier_saves_the_names_of_its_module(
 
 @pytest.mark.large
 @pytest.mark.parametrize("tokens", ["bytes", "tokenizer", "ids"])
+@pytest.mark.in_ci("tokenizer")
 async def test_a_language_model_learns_as_in_torch(
     server: Server, chromium: Browser, tmp_path: Path, tokens: str
 ) -> None:

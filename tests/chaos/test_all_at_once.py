@@ -64,6 +64,7 @@ async def run(folder: Path, config: RunConfig, disturb: AllAtOnce | None = None)
 
 
 @pytest.mark.parametrize("deadline", [15.0, 300.0])
+@pytest.mark.in_ci("15.0")
 async def test_sixty_tasks_survive_gateway_and_clients_that_are_killed_together(
     deadline: float, survived: list[Survived], tmp_path: Path
 ) -> None:

@@ -140,6 +140,7 @@ async def test_a_leader_that_dies_changes_nothing(
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("storm", [kill_leaders, cut_one_off, restart_in_turn, everything])
+@pytest.mark.in_ci("everything")
 async def test_brokers_of_a_cluster_that_fail_change_nothing(
     storm: Storm, undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:
@@ -150,6 +151,7 @@ async def test_brokers_of_a_cluster_that_fail_change_nothing(
 
 @pytest.mark.chaos
 @pytest.mark.timeout(3600)
+@pytest.mark.full
 async def test_of_twenty_runs_in_a_row_on_a_cluster_each_makes_the_model_of_one_broker(
     runs: int, survived: list[Survived], tmp_path: Path
 ) -> None:

@@ -35,6 +35,7 @@ def check(outcome: Outcome, reference: Outcome, points: list[str]) -> None:
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("points", BATCHES, ids=lambda points: points[-1].split(".", 1)[1])
+@pytest.mark.in_ci("assigned", "chunk_sent", "object_put")
 async def test_a_crash_at_any_point_changes_nothing(
     points: list[str], undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:
@@ -47,6 +48,7 @@ async def test_a_crash_at_any_point_changes_nothing(
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("point", AGGREGATOR)
 @pytest.mark.parametrize("strategy", [name for name in strategies_for_any_model() if name != "fedavg"])
+@pytest.mark.in_ci("fedadam-aggregator.state_put")
 async def test_a_crash_of_the_aggregator_changes_nothing_with_any_strategy(
     strategy: str, point: str, undisturbed_with: Undisturbed, survived: list[Survived], tmp_path: Path
 ) -> None:
@@ -60,6 +62,7 @@ async def test_a_crash_of_the_aggregator_changes_nothing_with_any_strategy(
 
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
+@pytest.mark.full
 async def test_the_strategies_make_different_models(undisturbed_with: Undisturbed) -> None:
     models = [(await undisturbed_with(strategy)).model for strategy in strategies_for_any_model()]
     assert len(set(models)) == len(models)

@@ -38,6 +38,7 @@ async def test_a_broker_that_is_killed_at_every_stage_changes_nothing(
 
 
 @pytest.mark.parametrize("name", [*AGENTS, "native-1"])
+@pytest.mark.in_ci("aggregator", "gateway")
 async def test_a_process_that_stands_still_past_every_time_out_changes_nothing(
     name: str, undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:

@@ -42,13 +42,14 @@ async def run(folder: Path, deadline: float, kind: Kind | None = None) -> Outcom
 
 
 @pytest.mark.parametrize("deadline", [60.0, 300.0])
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.in_ci("drip-300.0")
 async def test_fifty_hostile_names_cost_a_round_a_few_times_what_it_takes_and_change_nothing(
-    deadline: float, survived: list[Survived], tmp_path: Path
+    kind: Kind, deadline: float, survived: list[Survived], tmp_path: Path
 ) -> None:
     undisturbed = await run(tmp_path / "undisturbed", deadline)
     survived.append(Survived(f"three clients alone, deadline {deadline:g} s", undisturbed))
-    for kind in KINDS:
-        outcome = await run(tmp_path / kind, deadline, kind)
-        survived.append(Survived(f"{NAMES} hostile names: {kind}, deadline {deadline:g} s", outcome))
-        assert outcome.models == undisturbed.models
-        assert outcome.seconds < TIMES * undisturbed.seconds + MORE_S
+    outcome = await run(tmp_path / kind, deadline, kind)
+    survived.append(Survived(f"{NAMES} hostile names: {kind}, deadline {deadline:g} s", outcome))
+    assert outcome.models == undisturbed.models
+    assert outcome.seconds < TIMES * undisturbed.seconds + MORE_S

@@ -136,6 +136,9 @@ async def plain(tmp_path_factory: pytest.TempPathFactory) -> Outcome:
 
 
 @pytest.mark.parametrize("points", [[], *CRASHES], ids=lambda points: "+".join(points) or "undisturbed")
+@pytest.mark.in_ci(
+    "helper.before_sync:2+helper.synced:2", "dispatcher.planning+aggregator.round.closed+gateway.submitted"
+)
 async def test_a_crash_changes_no_model_without_noise(
     points: list[str], plain: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:
@@ -145,6 +148,7 @@ async def test_a_crash_changes_no_model_without_noise(
 
 
 @pytest.mark.parametrize("what", KILLED)
+@pytest.mark.in_ci("helper after update.submitted")
 async def test_a_killed_process_changes_no_model_without_noise(
     what: str, plain: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:
@@ -154,6 +158,7 @@ async def test_a_killed_process_changes_no_model_without_noise(
 
 
 @pytest.mark.parametrize("point", ["helper.before_sync", "helper.synced", "helper.sent", "gateway.sum_put"])
+@pytest.mark.in_ci("helper.synced")
 async def test_a_crash_never_leads_to_a_second_answer_with_other_noise(point: str, tmp_path: Path) -> None:
     await with_helpers(tmp_path / "system", protected(), crash_at=[point])
     logs = "".join(path.read_text() for path in (tmp_path / "system" / "logs").glob("helper-*.log"))

@@ -51,6 +51,7 @@ async def states_of(folder: Path, method: str, crash_at: list[str]) -> tuple[dic
 @pytest.mark.chaos
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("method", METHODS)
+@pytest.mark.in_ci("scaffold")
 async def test_crashes_lose_no_state_and_mix_none_up(method: str, tmp_path: Path) -> None:
     undisturbed = await states_of(tmp_path / "undisturbed", method, [])
     assert len(undisturbed[0]) == 18

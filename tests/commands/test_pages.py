@@ -1,7 +1,7 @@
 """Run every command and program in README and docs as printed, in order, on a machine without extras.
 
 Tests set the environment but never add options to a command: the system chooses ports, and Debian's Fashion-MNIST is
-hidden. ``make test-docs`` runs the pages. ``make test`` reports each block that is not run as skipped, with its reason.
+hidden. ``make test-slow`` runs the pages. ``make test`` reports each block that is not run as skipped, with its reason.
 """
 
 from __future__ import annotations
@@ -33,6 +33,12 @@ NEEDED = ("fedbus up --clients native:2", "fedbus up")
 FINISHED = "a finished run, here `shop`"
 """Marks a page that needs a run from earlier."""
 EXAMPLE = "docs/examples/logistic_regression.md"
+"""A page with a test of its own, which also checks the result."""
+FULL_SIZE = {
+    "docs/guides/lab.md",
+    *(f"docs/examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text")),
+}
+"""Pages that compute their published results for minutes. Other pages run the same commands with less data."""
 
 
 def _module() -> ModuleType:
@@ -47,7 +53,11 @@ def _module() -> ModuleType:
 
 reading = _module()
 BLOCKS = {str(page.relative_to(ROOT)): reading.blocks(page.read_text()) for page in PAGES}
-RUN = [name for name, blocks in BLOCKS.items() if name not in ELSEWHERE and any(not block.not_run for block in blocks)]
+RUN = [
+    name
+    for name, blocks in BLOCKS.items()
+    if name not in {*ELSEWHERE, EXAMPLE} and any(not block.not_run for block in blocks)
+]
 NOT_RUN = [
     (f"{name}:{block.line}", block.not_run) for name, blocks in BLOCKS.items() for block in blocks if block.not_run
 ]
@@ -70,7 +80,7 @@ def reader(folder: Path) -> Any:
 
 @pytest.mark.docs
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize("name", RUN)
+@pytest.mark.parametrize("name", [pytest.param(name, marks=[pytest.mark.full] * (name in FULL_SIZE)) for name in RUN])
 def test_a_page_works_as_printed(name: str, tmp_path: Path) -> None:
     page = (ROOT / name).read_text()
     given(name, tmp_path)

@@ -21,7 +21,7 @@ from tests.broker.gateway.conftest import METRICS, nats, serving, talking
 from tests.conftest import bus, wait_for
 
 __all__ = ["bus", "nats"]
-pytestmark = [pytest.mark.large, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]
 PARAMETERS = 86_600_000
 # Megabytes that memory may grow beside three copies of the parameters.
 SPARE_MB = 700

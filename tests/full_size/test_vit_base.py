@@ -1,6 +1,6 @@
 """Run ViT-base in Chromium, starting from a folder of images of which some are damaged, with labels from an HTTP API.
 
-The model has the configuration of google/vit-base-patch16-224 and random weights. ``make test-large`` runs these tests.
+The model has the configuration of google/vit-base-patch16-224 and random weights. ``make test-full`` runs these tests.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from tests.imagenet_names import imagenet_like_names
 from tests.unit.agents.labeller.label_server import label_server
 from tests.unit.data.pictures import labels_by_picture
 
-pytestmark = [pytest.mark.large, pytest.mark.timeout(1_800)]
+pytestmark = [pytest.mark.full, pytest.mark.timeout(1_800)]
 CLASSES = ("ant", "bee", "cat", "dog")
 TOLERANCE = 2e-3
 """Largest difference in a parameter's change, relative to the largest change. ViT-base adds up many values, so rounding

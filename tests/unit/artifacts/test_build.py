@@ -26,7 +26,7 @@ from tests.unit.artifacts.conftest import SHARED_OPTIONS, Built, tiny_model
 Build = Callable[..., Built]
 MODES = ("head", "head-weight", "last-1", "last-2", "lora:2", "full")
 SIMILAR = ("head-weight", "last-2")
-"""Modes that take the same code path as another one. Only ``make test-large`` builds them."""
+"""Modes that take the same code path as another one. ``make test`` does not build them."""
 
 
 def batch(count: int, seed: int = 0) -> tuple[Any, Any]:

@@ -48,6 +48,7 @@ def test_a_loop_has_the_results_and_gradients_of_torch(name):
     ("name", "options"),
     [*((name, BuildOptions("full")) for name in LAYERS), ("LSTM", BuildOptions("head", backbone_dtype="int8"))],
 )
+@pytest.mark.in_ci("bidirectional GRU-options1", "LSTM-options4")
 def test_a_long_sequence_is_a_small_graph_that_trains_as_in_torch(name, options, tmp_path):
     manifest = build_artifacts(Model(Sensors(name), Vectors(200), 3), options, tmp_path, command="test")
     assert manifest.build.max_update_error < 1e-4

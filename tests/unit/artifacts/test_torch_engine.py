@@ -99,7 +99,28 @@ def artifacts_in(folder: Path) -> Artifacts:
     return manifest, {role: paths[role] for role in manifest.engines[STEP]}
 
 
-@pytest.fixture(scope="module", params=[*SHIPPED, *(pytest.param(name, marks=pytest.mark.large) for name in BUILT)])
+FURTHER = {
+    "logistic regression",
+    "wide convolutions",
+    "LSTM",
+    "GRU",
+    "ConvNext",
+    "ResNet",
+    "GPT2",
+    "BERT",
+    "frozen ResNet",
+    "float16",
+}
+"""Architectures that only ``make test-full`` builds."""
+
+
+@pytest.fixture(
+    scope="module",
+    params=[
+        *SHIPPED,
+        *(pytest.param(name, marks=pytest.mark.full if name in FURTHER else pytest.mark.large) for name in BUILT),
+    ],
+)
 def artifacts(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Artifacts:
     if request.param in SHIPPED:
         return artifacts_in(SHIPPED[request.param])

@@ -1,0 +1,24 @@
+#!/bin/sh
+# Installs the programs that only some tests use. Without one of them, its tests are skipped and name it.
+set -eu
+cd "$(dirname "$0")/.."
+
+PACKAGES="caddy firefox-esr haproxy nginx tuxpaint-stamps-default zsh"
+if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
+    apt-get update -q >/dev/null
+    # At run level 1, Debian does not start the servers that it installs.
+    # shellcheck disable=SC2086 - a list of words
+    RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive \
+        apt-get install -q -y --no-install-recommends --no-upgrade --no-remove $PACKAGES >/dev/null
+else
+    echo "Only root on Debian can install: $PACKAGES" >&2
+fi
+
+# Debian has no Traefik. The Makefile puts this folder on PATH.
+if command -v traefik >/dev/null || [ -x build/programs/bin/traefik ]; then
+    exit 0
+elif command -v micromamba >/dev/null; then
+    micromamba create -q -y -p "$PWD/build/programs" -c conda-forge traefik
+else
+    echo "Traefik comes from conda-forge, and needs micromamba." >&2
+fi

@@ -1,0 +1,71 @@
+"""Check how the cases of tests are divided between ``make check``, CI and ``make test-full``."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+CONFTEST = """
+import pytest
+from tests.matrix import mark_further_cases
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    mark_further_cases(items, has_all_cases=True)
+"""
+MATRIX = """
+import pytest
+
+@pytest.mark.parametrize("size", [1, 2])
+@pytest.mark.parametrize("name", ["a", "b"])
+@pytest.mark.in_ci({})
+def test_matrix(name, size): ...
+
+def test_single(): ...
+"""
+NEEDS = """
+import subprocess
+
+def test_plain(): ...
+
+def test_torch():
+    import torch
+
+def test_program():
+    subprocess.run(["true"])
+"""
+
+
+def pytest_output(folder: Path, tests: str, *arguments: str) -> str:
+    (folder / "conftest.py").write_text(CONFTEST)
+    (folder / "test_cases.py").write_text(tests)
+    environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    command = [sys.executable, "-m", "pytest", "-q", "-rps", *arguments]
+    return subprocess.run(
+        command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+    ).stdout
+
+
+def passed(output: str) -> list[str]:
+    return [line.partition("::")[2] for line in output.splitlines() if line.startswith("PASSED")]
+
+
+def test_only_the_cases_that_ci_leaves_out_are_full(tmp_path: Path) -> None:
+    output = pytest_output(tmp_path, MATRIX.format('"a-1", "b-2"'), "-m", "full")
+    assert passed(output) == ["test_matrix[a-2]", "test_matrix[b-1]"]
+
+
+def test_a_renamed_case_cannot_take_its_test_out_of_ci(tmp_path: Path) -> None:
+    output = pytest_output(tmp_path, MATRIX.format('"c-1"'))
+    assert "in_ci of test_cases.py::test_matrix must name some of its cases" in output
+    assert passed(output) == []
+
+
+def test_make_check_skips_tests_that_need_torch_or_a_program(tmp_path: Path) -> None:
+    output = pytest_output(tmp_path, NEEDS, "-p", "tests.light")
+    assert passed(output) == ["test_plain"]
+    assert "needs torch" in output
+    assert "starts a program" in output
