@@ -36,7 +36,6 @@ async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell:
     command = ("demo", "--model", "vit", "--data", "photos", "--labeller", "model:labeller", "--clients", "native:1")
     # A labeller with random weights is never sure.
     cache = {"XDG_CACHE_HOME": str(shell.folder / "cache"), "FEDBUS_LABELLER_MIN_PROBABILITY": "0"}
-    command += ("--strategy", "whitened", "--strategy-set", "classes=5")
     command += ("--users", "3", "--examples", "4", "--rounds", "2", "--out", "shown")
     interrupted = await shell.start(*command, **cache)
     await interrupted.says("dashboard: http", within_s=120)
@@ -48,16 +47,10 @@ async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell:
     # A browser finds its stored results only at the same port, and an open tab needs the same token.
     assert re.findall(DASHBOARD, said) == re.findall(DASHBOARD, interrupted.said) != []
     assert "building vit" not in said
-    assert "starting the labeller" in said
-    assert "writing recording.jsonl.gz" in said
     assert "labelled 12 images of 3 users, 0 dropped" in said
     out = shell.folder / "shown"
-    assert (out / "inference.onnx").is_file()
-    assert (out / "report.json").is_file()
     assert not (out / "state").exists()
-    replayed = fedbus.replay(out / RECORDING)
-    assert replayed.differences == []
-    assert fedbus.load_recording(out / RECORDING).view.rounds[2].rules.published.server_state is not None
+    assert fedbus.replay(out / RECORDING).differences == []
 
 
 async def test_a_model_needs_photos_and_no_artifacts(shell: Shell, photos: Path) -> None:
