@@ -22,12 +22,12 @@ from benchmarks.rehearsal.steps import rehearse
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.lesson import rounds
 from fedbus.agents.tools.lesson.messages import MAX_PHOTO_BYTES
-from fedbus.agents.tools.lesson.model_folder import prepare
 from fedbus.agents.tools.lesson.service import serve_lessons
 from fedbus.bus.process.tasks import background
 from tests.browser.conftest import launched
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce, wait_for
+from tests.lesson_model import lesson_model
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 SHAPES = ("ball", "triangle", "ladder", "cross", "dots")
@@ -160,16 +160,11 @@ async def is_ready(client: httpx.AsyncClient, phones: int) -> bool:
     return sum(state in ("ready", "sent") for state in states) == phones
 
 
-@pytest.fixture(scope="session")
-def lesson_model(built_once: BuiltOnce) -> Path:
-    return built_once("lesson-model", lambda folder: prepare(folder, report=print))
-
-
 @pytest.mark.large
 @pytest.mark.timeout(1_500)
 @pytest.mark.parametrize(("things", "phones", "good"), [(2, 30, 0.95), (5, 5, 0.8)])
 async def test_a_class_goes_through_all_six_steps(
-    browser: Browser, client_page: Path, lesson_model: Path, things: int, phones: int, good: float
+    browser: Browser, client_page: Path, built_once: BuiltOnce, things: int, phones: int, good: float
 ) -> None:
     async def check(name: str, page: Page) -> None:
         await page.evaluate(AXE.read_text())
@@ -177,8 +172,8 @@ async def test_a_class_goes_through_all_six_steps(
         side = "Width" if name.startswith("phone") else "Height"
         assert await page.evaluate(f"document.documentElement.scroll{side} <= inner{side}"), f"{name} scrolls"
 
-    school = School(browser, SHAPES[:things], drawn)
-    async with lesson_command(lesson_model, {**os.environ, "FEDBUS_GATEWAY_STATIC_DIR": str(client_page)}) as link:
+    model, school = lesson_model(built_once), School(browser, SHAPES[:things], drawn)
+    async with lesson_command(model, {**os.environ, "FEDBUS_GATEWAY_STATIC_DIR": str(client_page)}) as link:
         outcome = await rehearse(school, link, phones, check)
     assert min(outcome.scores["honest"], outcome.scores["defended"]) >= good
     assert outcome.scores["loud"] <= outcome.scores["honest"] - 0.3

@@ -63,8 +63,9 @@ def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
         try:
             model = load_mobilenet([f"thing {number + 1}" for number in range(things)])
         except ExportError as error:
+            cause = " ".join(str(error.__cause__ or error.message).split())
             raise ExportError(
-                f"{lacks}, and {FEW_PHOTOS_MODEL} cannot be downloaded from the Hugging Face hub",
+                f"{lacks}, and {FEW_PHOTOS_MODEL} cannot be downloaded from the Hugging Face hub: {cause}",
                 hint=f"connect to the internet; or {_ELSEWHERE}",
             ) from error
         report(f"building the model for {things} things")

@@ -9,7 +9,9 @@ from PIL import Image
 
 from benchmarks.scenario.photos import THINGS
 from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.sources.mobilenet import SIDE, MobileNetV3, load_mobilenet, load_weights
+from tests.hub import hub_model
 
 IMAGENET_CLASSES = {
     "food/vegetables/broccoli": 937,
@@ -23,7 +25,8 @@ IMAGENET_CLASSES = {
 @pytest.mark.large
 @pytest.mark.skipif(not THINGS.exists(), reason="needs Debian's package tuxpaint-stamps-default")
 def test_the_pretrained_head_recognises_things_of_imagenet() -> None:
-    model, spec = MobileNetV3(load_weights()).eval(), load_mobilenet(["a", "b"]).describe(1).model_dump()
+    with hub_model(FEW_PHOTOS_MODEL):
+        model, spec = MobileNetV3(load_weights()).eval(), load_mobilenet(["a", "b"]).describe(1).model_dump()
     for name, expected in IMAGENET_CLASSES.items():
         thing, photo = Image.open(THINGS / f"{name}.png").convert("RGBA"), Image.new("RGB", (SIDE, SIDE), "white")
         thing.thumbnail((SIDE, SIDE))

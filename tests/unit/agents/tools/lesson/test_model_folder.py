@@ -15,6 +15,10 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.lesson.model_folder import artifacts_for, prepare
 from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.manifest import STEP, load_manifest
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL
+from tests.conftest import BuiltOnce
+from tests.hub import hub_model
+from tests.lesson_model import lesson_model
 
 
 def error_of_prepare(folder: Path, *, first: str = "pass", **variables: str) -> str:
@@ -42,6 +46,7 @@ def test_without_torch_the_error_says_to_copy_a_folder(tmp_path: Path) -> None:
 def test_without_internet_the_error_says_to_copy_a_folder(tmp_path: Path) -> None:
     error = error_of_prepare(tmp_path / "model", HF_HUB_OFFLINE="1", HF_HUB_CACHE=str(tmp_path / "hub"))
     assert "cannot be downloaded" in error
+    assert "HF_HUB_OFFLINE" in error
     assert "copy the folder" in error
 
 
@@ -60,11 +65,8 @@ def test_the_artifacts_of_another_model_are_refused(tmp_path: Path) -> None:
 
 @pytest.mark.large
 @pytest.mark.timeout(600)
-def test_a_prepared_folder_can_be_copied_and_repaired(tmp_path: Path) -> None:
-    home, stick = tmp_path / "home", tmp_path / "stick"
-    prepare(home, report=print)
-    shutil.copytree(home, stick, symlinks=True)
-    shutil.rmtree(home)
+def test_a_prepared_folder_can_be_copied_and_repaired(built_once: BuiltOnce, tmp_path: Path) -> None:
+    stick = shutil.copytree(lesson_model(built_once), tmp_path / "stick", symlinks=True)
     for things in range(2, 6):
         folder = artifacts_for(stick, things)
         manifest = load_manifest(folder)
@@ -75,6 +77,7 @@ def test_a_prepared_folder_can_be_copied_and_repaired(tmp_path: Path) -> None:
     with pytest.raises(ManifestError, match=r"no complete model.*prefix\.onnx"):
         artifacts_for(stick, 3)
     lines: list[str] = []
-    prepare(stick, report=lines.append)
+    with hub_model(FEW_PHOTOS_MODEL):
+        prepare(stick, report=lines.append)
     assert lines[1:] == ["building the model for 3 things"]
     prepare(stick, report=pytest.fail)
