@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from fedbus.agents.core.client_protocol.messages import MAX_FRAME_BYTES
+from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.gateway.connection_limits import ConnectionLimits
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.data_control import DataControl
@@ -18,6 +19,7 @@ from fedbus.agents.gateway.run_control import may_manage_runs
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import limited_protocols
 from fedbus.agents.gateway.web import Routing, application
+from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -75,6 +77,8 @@ async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing 
             if settings.url_file is not None:
                 await asyncio.to_thread(write_atomically, settings.url_file, f"{listener.url}\n".encode())
             log.info("listening on %s", listener.url)
+            if not is_loopback(settings.host):
+                log.info("%s", UNCLIPPED)
             try:
                 yield listener.url
             finally:

@@ -221,7 +221,10 @@ class Driver(ABC):
                     parent = await files.enter_async_context(self.objects.local(model))
                     before = None if state is None else await files.enter_async_context(self.objects.local(state))
                     sums = [await files.enter_async_context(self.objects.local(ref)) for ref in aggregation.helper_sums]
-                    made = await self._compute(aggregation.made, parent, before, new, sums)
+                    earlier = [
+                        await files.enter_async_context(self.objects.local(ref)) for ref in aggregation.earlier_models
+                    ]
+                    made = await self._compute(aggregation.made, parent, before, new, sums, earlier)
             except (StrategyBrokenError, UnusableSumError, *LOST_OBJECT) as error:
                 self._fail(aggregation, error)
                 return None
@@ -230,7 +233,7 @@ class Driver(ABC):
                 self.reached("aggregator.model_put")
                 state = None if made.server_state is None else await self.store_array(made.server_state, DEFAULT_TYPE)
         self.reached("aggregator.state_put")
-        return aggregation.published(model, state)
+        return aggregation.published(model, state, made.negative_variances if made else 0)
 
     def _fail(self, aggregation: RoundAggregation, error: RoundError) -> None:
         self.report(aggregation, error)

@@ -87,6 +87,8 @@ def local_step_cases() -> list[dict[str, object]]:
         _case("ditto", ditto=0.7, state=True),
         _case("ditto and all corrections", ditto=0.7, state=True, epochs=2, **EVERYTHING),
         _case("ditto without steps", ditto=0.7, state=True, labelled=False),
+        _case("statistics, scaffold", statistics=2, has_control=True, control=PARAMETERS, state=True, **EVERYTHING),
+        _case("statistics, ditto", statistics=2, ditto=0.7, state=True, **EVERYTHING),
     ]
 
 

@@ -248,6 +248,16 @@ def rejections() -> dict[str, Any]:
     return case.json("rejections")
 
 
+def outlier() -> dict[str, Any]:
+    """Return a round that closes without an update that is absurdly larger than the others."""
+    case = begun()
+    last = [case.add(update(f"u{index}", norm=norm)) for index, norm in enumerate((1.0, 2.0, 1e4))][-1]
+    case.add(closed(last.sequence).model_copy(update={"outliers": (last.sequence,), "rejected": 1}))
+    case.add(case.view.rounds[1].rules.unpublished_rejections()[0].as_event())
+    case.add(published())
+    return case.json("an outlier")
+
+
 def between() -> dict[str, Any]:
     """Build a run with an update between the decision to close a round and the event that closes it."""
     case = begun()
@@ -591,7 +601,7 @@ def view_cases() -> list[dict[str, Any]]:
     cases += [worsening(), halves(), own_figures(), quantities(), interrupted().json("an interrupted run")]
     cases += [stopped(best_by) for best_by in ("loss", "f1", "recall:a:b")]
     cases += [costly("int8", "scaffold"), costly("float16", ditto=0.1), costly("topk:0.07", personal=("head",))]
-    cases += [broken(model_first=False), broken(model_first=True)]
+    cases += [broken(model_first=False), broken(model_first=True), outlier()]
     cases += [asynchronous(0, buffer=2), asynchronous(1, period_s=4, max_staleness=1), asynchronous(2, buffer=1)]
     cases += [case.json(f"a protected run: {name}") for name, case in {"rounds": protected(), **promises()}.items()]
     return [*cases, *(storm(seed, 100).json(f"a storm, {seed}") for seed in range(4))]

@@ -9,7 +9,8 @@ likewise.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+import statistics
+from collections.abc import Iterable, Mapping
 
 import numpy as np
 from numpy.typing import NDArray
@@ -24,6 +25,8 @@ LARGEST_VALUE = 1024.0
 In experiments with the default task, a model whose parameters were off by this much could still be trained with updates
 within this limit. A model that was off by a hundred times as much could not.
 """
+OUTLIER_NORM = 100.0
+"""The multiple of a round's usual L2 norm above which an update is left out. No smaller norm is ever left out."""
 
 
 class NonFiniteUpdateError(FedbusError):
@@ -101,6 +104,23 @@ def median_limit(norms: Iterable[float], multiple: float) -> float | None:
     """
     positive = sorted(norm for norm in norms if norm > 0)
     return multiple * positive[len(positive) // 2] if positive else None
+
+
+def outliers_among(updates: Mapping[int, tuple[float, int]]) -> tuple[int, ...]:
+    """Return the sorted keys of the updates that are absurdly larger than the others of their round.
+
+    The usual norm is the median, but at least 1, because most users may have nothing to learn. Of two middle values,
+    the smaller one counts, so that one of two updates can be left out. A user with more examples than the median user
+    takes more steps, so the limit of their update is higher in proportion.
+
+    Args:
+        updates: the L2 norm and the number of examples of each update.
+    """
+    if not updates:
+        return ()
+    norm, examples = (max(1, statistics.median_low(values)) for values in zip(*updates.values(), strict=True))
+    limit = OUTLIER_NORM * norm
+    return tuple(sorted(key for key, (own, count) in updates.items() if own > limit * max(1, count / examples)))
 
 
 def round_limit(norms: Iterable[float], most: float | None, multiple: float | None) -> float | None:

@@ -3,7 +3,7 @@
 An engine only takes plain SGD steps. Momentum, weight decay, proximal terms and control variates change the parameters
 before the next step, so they work with every engine. ``browser_client/src/training/local_steps.ts`` computes the same
 bits: all vectors are float32, and each operation is rounded to float32. A factor is computed in double precision and
-then rounded once.
+then rounded once. Running statistics of batch norms have no gradient, so they keep the values of the plain step.
 
 The state is a float32 vector with a value for each trainable parameter: the user's control variate (SCAFFOLD) or their
 personal model. A user without a state has not finished a task yet.
@@ -41,6 +41,7 @@ class StepCorrection:
         self._momentum, self._anchor = np.float32(spec.momentum), anchor
         self._shift = None if drift is None else np.float32(rate) * drift
         self._velocity: Vector | np.float32 = np.float32(0)
+        self._statistics = slice(len(anchor) - spec.statistics, None)
 
     def correct(self, before: Vector, after: Vector) -> Vector:
         """Return the corrected parameters after a plain step from ``before`` to ``after``."""
@@ -52,7 +53,9 @@ class StepCorrection:
         if self._momentum:
             step += self._momentum * self._velocity
             self._velocity = step
-        return before - (step if self._shift is None else step + self._shift)
+        corrected = before - (step if self._shift is None else step + self._shift)
+        corrected[..., self._statistics] = after[..., self._statistics]
+        return corrected
 
 
 class CorrectedEngine:
@@ -147,7 +150,9 @@ class LocalMethod:
         if not steps:
             return self._own_control
         duration = np.float32(steps * self._spec.learning_rate)
-        return (self._own_control - self._control) + (self.start - end) / duration
+        control = (self._own_control - self._control) + (self.start - end) / duration
+        control[len(control) - self._spec.statistics :] = 0
+        return control
 
     def train_personal_model(self, engine: Engine, steps: Iterable[tuple[Tensor, Tensor]]) -> Vector:
         """Train the user's personal model on these features and targets, and return it as their new state.

@@ -17,6 +17,7 @@ from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, clipped_pa
 from fedbus.agents.core.learning.selection import ExampleCounts, steps_taken
 from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
 from fedbus.agents.core.rounds.attacks.forging import under_attack
+from fedbus.agents.core.rounds.running_statistics import averaging_statistics
 from fedbus.agents.core.rounds.server_update import (
     AggregatedModel,
     NewArray,
@@ -25,6 +26,7 @@ from fedbus.agents.core.rounds.server_update import (
     server_update,
     staleness_factor,
 )
+from fedbus.agents.core.rounds.settings import is_defended
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, code_of
 from fedbus.agents.core.rounds.unmasking import MaskedSum, UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
@@ -71,6 +73,8 @@ class RoundAggregation:
     def __init__(self, started: RunStarted, number: int, state: RoundState | None = None) -> None:
         self.state = state or round_state(started, number)
         self._started, self._config = started, started.config
+        # An experiment with an attack measures only the defences that its operator chose.
+        self.state.rejects_outliers = started.config.attack is None and not is_defended(started.config)
         self._accumulator: Accumulator | None = None
         self._masked: MaskedSum | None = None
         """In a protected run, this collects the updates. The accumulator gets only their unmasked sum."""
@@ -316,6 +320,24 @@ class RoundAggregation:
         """The objects that ``made`` needs to remove the masks. A plain run has none."""
         return [answer.sum for answer in self.state.answers.sums.values()] if self.state.answers else []
 
+    @property
+    def earlier_models(self) -> dict[Ref, float]:
+        """The models that ``made`` needs for the running statistics of stale updates, each with its updates' share."""
+        if not self._started.batch_norms or self._config.asynchronous is None:
+            return {}
+        base, counted, shares = self.required_plan().base_model, self.state.accepted().values(), dict[Ref, float]()
+        total = sum(pending.weight for pending in counted)
+        for pending in counted:
+            if pending.weight and (digest := pending.update.base_model) != base.sha256:
+                model, scale = (
+                    base.model_copy(update={"name": f"sha256-{digest}", "sha256": digest}),
+                    self._scale_of(pending),
+                )
+                shares[model] = (
+                    shares.get(model, 0.0) + (1.0 if scale is None else float(scale)) * pending.weight / total
+                )
+        return shares
+
     def _unmask(self, sums: Sequence[Buffer]) -> None:
         """Give a new accumulator the sum of the masked updates without their masks."""
         assert self.state.answers is not None
@@ -331,7 +353,12 @@ class RoundAggregation:
         accumulator.merge(total.astype("<i8", copy=False).data.cast("B"), [1] * users, 0.0)
 
     def made(
-        self, parent: Buffer, before: Buffer | None, new: NewArray = in_memory, sums: Sequence[Buffer] = ()
+        self,
+        parent: Buffer,
+        before: Buffer | None,
+        new: NewArray = in_memory,
+        sums: Sequence[Buffer] = (),
+        earlier: Sequence[Buffer] = (),
     ) -> AggregatedModel | None:
         """Compute the round's model from the added updates.
 
@@ -343,6 +370,7 @@ class RoundAggregation:
                 between rounds, such as momentum.
             new: creates the arrays for the result.
             sums: the bytes of ``helper_sums``.
+            earlier: the bytes of ``earlier_models``.
 
         Raises:
             UnusableSumError: the masks do not cancel.
@@ -366,12 +394,14 @@ class RoundAggregation:
                 new,
                 users=self._config.users,
                 learning_rate=self.required_plan().learning_rate,
+                batch_norms=self._started.batch_norms,
+                earlier=list(zip(earlier, self.earlier_models.values(), strict=True)),
             )
         except StrategyBrokenError as error:
             self._failure = error
             raise
 
-    def published(self, model: Ref, server_state: Ref | None) -> ModelPublished:
+    def published(self, model: Ref, server_state: Ref | None, negative_variances: int = 0) -> ModelPublished:
         """Return the event that publishes ``model`` as the result of this round."""
         state = self.state
         plan = self.required_plan()
@@ -387,6 +417,7 @@ class RoundAggregation:
             server_state=server_state,
             clip_norm=self.limit.norm if self._config.clip_to_median is not None else None,
             privacy=self._masked.privacy if self._masked else None,
+            negative_variances=negative_variances,
         )
 
     @property
@@ -437,7 +468,9 @@ class RoundAggregation:
     def _strategy_or_error(self) -> AnyStrategy | FedbusError:
         try:
             strategy = create_strategy(self._config.strategy, self._config.strategy_settings)
-            return under_attack(strategy, self._started, self.state.round)
+            return under_attack(
+                averaging_statistics(strategy, self._started.batch_norms), self._started, self.state.round
+            )
         except FedbusError as error:
             return error
 

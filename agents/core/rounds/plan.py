@@ -19,6 +19,7 @@ import numpy as np
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.limits import value_bound
+from fedbus.agents.core.learning.local_method import corrects_steps
 from fedbus.agents.core.rounds.open_runs import over
 from fedbus.agents.core.rounds.privacy_budget import PrivacyBudget
 from fedbus.agents.core.rounds.settings import check_settings
@@ -470,7 +471,7 @@ def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
     """Return the settings that all tasks of the planned round share."""
     training, steps = started.config.training, started.config.steps
     has_control = started.config.strategy == SCAFFOLD
-    return TaskSpec(
+    spec = TaskSpec(
         run=started.run,
         round=plan.started.round,
         artifacts=started.artifacts,
@@ -490,6 +491,8 @@ def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
         control=plan.server_state if has_control else None,
         **{name: getattr(training, name) for name in LocalMethods.model_fields},
     )
+    # Clients of earlier versions refuse this field, so only the tasks that they would get wrong have it.
+    return spec.model_copy(update={"statistics": started.statistics}) if corrects_steps(spec) or spec.ditto else spec
 
 
 def quorum_of(fraction: float, users: int) -> int:

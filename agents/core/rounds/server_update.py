@@ -6,7 +6,7 @@ follow from the events alone, so every reader of the stream gets the same model.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.learning.limits import round_limit
+from fedbus.agents.core.rounds.running_statistics import settle_statistics
 from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
 from fedbus.agents.core.strategies.registry import AnyStrategy
@@ -109,6 +110,7 @@ class AggregatedModel:
 
     model: NDArray[np.float32]
     server_state: NDArray[np.float32] | None
+    negative_variances: int = 0
 
 
 def server_update(
@@ -123,6 +125,8 @@ def server_update(
     *,
     users: int,
     learning_rate: float,
+    batch_norms: Sequence[int] = (),
+    earlier: Sequence[tuple[Buffer, float]] = (),
 ) -> AggregatedModel | None:
     """Compute the model of round ``number``, or return None if the weights of all its updates are 0.
 
@@ -135,6 +139,8 @@ def server_update(
         new: creates the arrays for the result.
         users: the number of the run's users.
         learning_rate: the learning rate of the round's clients.
+        batch_norms: see ``RunStarted.batch_norms``.
+        earlier: see ``settle_statistics``.
 
     Raises:
         ObjectCorruptError: ``parent`` or ``before`` has a wrong size.
@@ -143,6 +149,8 @@ def server_update(
     with attributed_to_strategy(name, "the weight of its accumulator"):
         if accumulator is None or accumulator.weight == 0:
             return None
+    if 2 * sum(batch_norms) > parameters:
+        raise ObjectCorruptError(f"the base model has {parameters} values, too few for the run's batch norms")
     names = strategy.VECTORS
     state_before = (
         _split(_floats("server state", before, len(names) * parameters), names)
@@ -158,6 +166,7 @@ def server_update(
         after={} if state is None else _split(state, names),
         users=users,
         learning_rate=learning_rate,
+        statistics=slice(parameters - 2 * sum(batch_norms), parameters),
     )
     with attributed_to_strategy(name, "step"), np.errstate(over="ignore", invalid="ignore"):
         try:
@@ -167,7 +176,8 @@ def server_update(
     check_result("model", model, parameters)
     if state is not None:
         check_result("server state", state, parameters * len(names))
-    return AggregatedModel(model, state)
+    bases = [(_floats("earlier model", data, parameters), share) for data, share in earlier]
+    return AggregatedModel(model, state, settle_statistics(step, batch_norms, bases) if batch_norms else 0)
 
 
 def _floats(what: str, data: Buffer, count: int) -> Vector:

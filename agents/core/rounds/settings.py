@@ -22,7 +22,8 @@ from fedbus.agents.core.schemas.run_config import (
     RunConfig,
     TrainingSpec,
 )
-from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.core.strategies.accumulators import StoringStrategy
+from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
@@ -206,6 +207,14 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
             hint="omit the augmentations, or train on misclassified images (--train-on misclassified)",
         )
     return config.model_copy(update={"training": training.model_copy(update=steps._asdict())})
+
+
+def is_defended(config: RunConfig) -> bool:
+    """Return whether a run limits the influence of one client, with a norm or with a built-in strategy."""
+    if config.max_update_norm or config.protection:
+        return True
+    strategy = built_in().get(config.strategy)
+    return bool(strategy and (issubclass(strategy, StoringStrategy) or (strategy.CLIPS and config.clip_to_median)))
 
 
 def uses_methods(config: RunConfig) -> bool:

@@ -13,11 +13,13 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
 
+from fedbus.agents.core.learning.limits import outliers_among
 from fedbus.agents.core.rounds.helper_answers import HelperAnswers
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     MAX_EXTENSIONS,
+    MAX_OUTLIERS,
     MasksSummed,
     ModelPublished,
     RejectionCode,
@@ -114,6 +116,7 @@ class RoundState:
     Attributes:
         equal_weights: whether every update has the weight 1.
         answers: the answers of the helpers, if the run is protected.
+        rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
         tasks: users who were assigned a task.
         counted: the update of each user that counts so far.
         refused: submitted updates that do not count, by stream sequence.
@@ -155,6 +158,7 @@ class RoundState:
     published: ModelPublished | None = None
     equal_weights: bool = False
     answers: HelperAnswers | None = None
+    rejects_outliers: bool = False
 
     @property
     def open(self) -> bool:
@@ -200,12 +204,14 @@ class RoundState:
                 if self.open:
                     self.closed = data
                     self._mark_late(data.through)
+                    self._reject_outliers(set(data.outliers))
                     if self.answers is not None:
                         self.answers.closed_at = stored.time
             case SealsChecked() | MasksSummed():
                 is_new = self.answers is not None and self.failed is None and self.answers.fold(data)
                 if is_new and isinstance(data, SealsChecked):
-                    self._leave_out(data.bad)
+                    for user in data.bad:
+                        self._leave_out(user, "seal", "a helper cannot open its seal, or its user may not count again")
             case RoundFailed():
                 # After closing, a round fails only with a code: see ``RoundFailed.code``.
                 if self.failed is None and self.published is None and (self.closed is None or data.code is not None):
@@ -255,13 +261,16 @@ class RoundState:
                 del self.counted[user]
                 self.refused[late.sequence] = Rejection(late.sequence, late.update, "stale", "the round had ended")
 
-    def _leave_out(self, users: tuple[str, ...]) -> None:
-        """Reject the updates of users whom a helper does not accept."""
-        for user in users:
-            if (bad := self.counted.pop(user, None)) is not None:
-                self.excluded.add(user)
-                reason = "a helper cannot open its seal, or its user may not count again"
-                self.refused[bad.sequence] = Rejection(bad.sequence, bad.update, "seal", reason)
+    def _reject_outliers(self, sequences: set[int]) -> None:
+        for update in [pending.update for pending in self.counted.values() if pending.sequence in sequences]:
+            reason = f"its L2 norm of {update.norm or 0:,.0f} is absurdly far above the others of its round"
+            self._leave_out(update.user, "norm", f"{reason} (--max-update-norm sets another limit)")
+
+    def _leave_out(self, user: str, code: RejectionCode, reason: str) -> None:
+        """Reject a user's update after the round has closed."""
+        if (bad := self.counted.pop(user, None)) is not None:
+            self.excluded.add(user)
+            self.refused[bad.sequence] = Rejection(bad.sequence, bad.update, code, reason)
 
     def unpublished_rejections(self) -> list[Rejection]:
         """Return the rejections without an ``update.rejected`` in the stream, in the order of their updates."""
@@ -355,16 +364,22 @@ class RoundState:
         return self.deadline
 
     def _close(self, reason: ClosingReason, through: int | None = None) -> RoundClosed:
-        """Return the event that closes the round. By default, all updates that were read count."""
+        """Return the event that closes the round. By default, all updates that were read count.
+
+        Outliers have counted towards the quorum, so one client cannot make a round fail that waits for all updates.
+        """
         assert self.plan is not None
+        sizes = {each.sequence: (each.update.norm or 0, each.update.metrics.examples) for each in self.counted.values()}
+        outliers = outliers_among(sizes)[:MAX_OUTLIERS] if self.rejects_outliers else ()
         return RoundClosed(
             run=self.run,
             round=self.round,
             reason=reason,
-            accepted=len(self.counted),
+            accepted=len(self.counted) - len(outliers),
             missing=self.plan.tasks - len(self.counted) - len(self.excluded),
-            rejected=len(self.excluded),
+            rejected=len(self.excluded) + len(outliers),
             through=self.last_sequence if through is None else through,
+            outliers=outliers,
         )
 
     def _fail(self, counted: int, *, needed: int | None = None, is_late: bool = False) -> RoundFailed:

@@ -50,6 +50,8 @@ class UserStates:
                 self._submitted.pop(sequence, None)
             case RoundClosed() if data.round > self._closed:
                 self._closed = data.round
+                for outlier in data.outliers:
+                    self._submitted.pop(outlier, None)
                 # ``through`` is the stream sequence of the last event that counts. Later updates came too late.
                 for sequence, (number, user, state) in self._submitted.items():
                     if sequence <= data.through and number == data.round:

@@ -122,6 +122,16 @@ class RunStarted(Payload):
         None, "number of classes; set only for the attack label-flip, whose labels depend on it", ge=2, le=10_000
     )
     forked_from: ForkedFrom | None = optional(None, "set if the run continues another one from one of its rounds")
+    batch_norms: tuple[Annotated[int, Field(ge=1)], ...] = optional(
+        (),
+        "channels of each batch norm whose running statistics are trained; the model ends with the means and then the "
+        "variances of each, which are only averaged; runs of earlier versions list none, and treat them as weights",
+    )
+
+    @property
+    def statistics(self) -> int:
+        """Number of the model's last values that are running statistics."""
+        return 2 * sum(self.batch_norms)
 
 
 class ImagesLabelled(Payload):
@@ -317,9 +327,9 @@ class UpdateRejected(UserPayload):
     code: RejectionCode = Field(
         description="stale: the round had ended, or the update was trained from another model; "
         "digest: bytes are missing or corrupt; size, shape: it cannot be decoded; nonfinite: it has a NaN or an "
-        "infinity; magnitude: a value is above the round's largest_value; norm: its L2 norm is above the run's limit; "
-        "duplicate: the user's update was submitted before; unknown_task: the round has no such task; "
-        "metrics: the client's numbers contradict the task; refused: no client can do the task; "
+        "infinity; magnitude: a value is above the round's largest_value; norm: its L2 norm is above the limit of "
+        "the run or round; duplicate: the user's update was submitted before; unknown_task: the round has no such "
+        "task; metrics: the client's numbers contradict the task; refused: no client can do the task; "
         "seal: a seal is missing, or a helper does not accept it"
     )
     reason: ShortText = Field(description="the reason as a sentence")
@@ -344,6 +354,10 @@ class RoundExtended(RoundPayload):
     )
 
 
+MAX_OUTLIERS = 20_000
+"""Most updates that a round leaves out as outliers. Their sequences take up to 260 kB of the event."""
+
+
 class RoundClosed(RoundPayload):
     """The aggregator stopped accepting updates for the round. ``model.published`` follows, or ``round.failed``.
 
@@ -363,6 +377,9 @@ class RoundClosed(RoundPayload):
         ge=0, le=MAX_SIMULATED_USERS, description="users whose update was rejected, or whose task no client can do"
     )
     through: int = Field(ge=1, description="stream sequence of the last event that counts")
+    outliers: Annotated[tuple[int, ...], Field(max_length=MAX_OUTLIERS)] = optional(
+        (), "stream sequences of the updates that are rejected because they are absurdly larger than the others"
+    )
 
 
 class SealsChecked(RoundPayload):
@@ -434,6 +451,9 @@ class ModelPublished(RoundPayload):
         None, "L2 norm to which larger updates were scaled down, if the run clips to the median norm", gt=0
     )
     privacy: RoundPrivacy | None = optional(None, "only in protected runs")
+    negative_variances: int = optional(
+        0, "running variances of batch norms that the updates made negative; they keep their earlier values", ge=0
+    )
 
 
 def _finite_losses(data: dict[str, Any]) -> dict[str, Any]:

@@ -35,6 +35,8 @@ EXAMPLE_MODEL = "microsoft/resnet-50"
 """Image classifier that messages suggest. It has 26 million parameters and knows the classes of ImageNet."""
 MAX_LABEL_MODEL = 1_000
 """Maximum characters of the name of a model that labels. It can be the path of a folder."""
+UNCLIPPED = "Every client can ruin the model of a run, unless the run has --clip-to-median 1.5 or a robust strategy."
+"""The sentence for an operator who lets other people's clients in."""
 CriterionText = Annotated[str, AfterValidator(lambda text: str(Criterion.parse(text)))]
 _NEVER = {0: None, "0": None}
 """How users switch off a setting that is a number."""

@@ -78,6 +78,12 @@ class TaskSpec(LocalMethods):
         None, "raw little-endian float32: the server's control variate; null with has_control: all zeros"
     )
     protection: TaskProtection | None = optional(None, "only in protected runs, whose encoding is masked")
+    statistics: int = optional(
+        0,
+        "only with methods that correct steps: number of the last parameters that are running statistics of batch "
+        "norms; they keep the values of the plain step, and their control variates are 0",
+        ge=0,
+    )
 
     @property
     def steps(self) -> Steps:

@@ -29,6 +29,7 @@ class CentredClipping(StoringStrategy):
 
     NAME = "centred-clipping"
     VECTORS = ("centre",)
+    AVERAGES_STATISTICS = True
 
     radius: float | None = Field(
         default=None,
@@ -43,6 +44,8 @@ class CentredClipping(StoringStrategy):
         centre = step.after["centre"]
         if step.before is not None:
             centre[:] = step.before["centre"]
+            # The previous round's change would act as momentum on the running statistics.
+            centre[step.statistics] = 0
         for _ in range(self.iterations):
             factors = self._factors(distances_to(centre, updates))
             for block, values in updates.blocks():

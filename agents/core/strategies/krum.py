@@ -30,6 +30,7 @@ class ComparesUpdates(StoringStrategy):
     the largest number that its updates allow.
     """
 
+    AVERAGES_STATISTICS = True
     UPDATES_PER_HOSTILE: ClassVar[int] = 2
 
     hostile: int | None = Field(

@@ -21,6 +21,7 @@ class Median(StoringStrategy):
     """The median, which stays bounded while fewer than half of the updates are hostile."""
 
     NAME = "median"
+    AVERAGES_STATISTICS = True
 
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Write the next model: the round's base model plus the median."""
@@ -56,6 +57,7 @@ class TrimmedMean(StoringStrategy):
     """
 
     NAME = "trimmed-mean"
+    AVERAGES_STATISTICS = True
 
     cut: float = Field(
         default=0.2,

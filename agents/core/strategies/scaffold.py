@@ -93,3 +93,4 @@ class Scaffold(Strategy[UpdatesAndGradients]):
             before = 0.0 if step.before is None else step.before["control"][block].astype(np.float64)
             difference = -trained * before - control[block].astype(np.float64) / means.learning_rate
             control[block] = before + fraction * difference
+        control[step.statistics] = 0

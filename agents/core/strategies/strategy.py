@@ -11,7 +11,7 @@ import contextlib
 import errno
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, ClassVar, Generic, Protocol, TypeGuard, TypeVar, runtime_checkable
 
 import numpy as np
@@ -191,6 +191,8 @@ class Step:
             values are 0 at first.
         users: the number of the run's users, of whom a round may select only some.
         learning_rate: the learning rate of the round's clients.
+        statistics: the positions of the running statistics of batch norms, if the model has any. They are no weights:
+            see ``Strategy.AVERAGES_STATISTICS``.
     """
 
     round: int
@@ -200,6 +202,7 @@ class Step:
     after: Mapping[str, Vector]
     users: int = 0
     learning_rate: float = 0.0
+    statistics: slice = field(default_factory=lambda: slice(0, 0))
 
     def blocks(self, width: int = BLOCK) -> Iterable[slice]:
         """Split all coordinates into slices of at most ``width``, so that temporary arrays stay small."""
@@ -227,6 +230,12 @@ class Strategy(Frozen, Generic[G]):
     This setting of a run limits the L2 norm of updates to a multiple of the round's median norm. Larger updates are
     scaled down. The accumulator must then be a ``RunningMean``, which can replace an update by its clipped version when
     the round closes. A robust strategy, such as the median, does not need clipping.
+    """
+    AVERAGES_STATISTICS: ClassVar[bool] = False
+    """Whether the strategy's result also counts for the running statistics of batch norms.
+
+    Otherwise, they become the weighted mean of all updates, which a hostile client can move. A robust strategy sets
+    this if each value of its result lies between those of the clients' models and of the round's base model.
     """
 
     def __init_subclass__(cls, **kwargs: Any) -> None:

@@ -18,6 +18,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, patched_examples, select_hostile, with_patch
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
+from fedbus.agents.core.rounds.running_statistics import batch_norms_of
 from fedbus.agents.core.rounds.settings import check_criterion, check_methods, check_settings, depends_on_model
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
@@ -326,6 +327,11 @@ async def publish_start(
         dataset = RunDataset.model_validate_json(await bus.objects.get(sources.dataset))
         if (labels := decode_examples(await bus.objects.get(dataset.held_out), None)[1]) is not None:
             check_criterion(config, dataset.classes, labels)
+    try:
+        batch_norms = batch_norms_of(ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts)))
+    except ValidationError:
+        # Clients return the tasks of such a run with the reason.
+        batch_norms = ()
     started = RunStarted(
         run=run,
         config=config,
@@ -336,6 +342,7 @@ async def publish_start(
         partition=sources.partition,
         simulated=simulated,
         forked_from=sources.forked_from,
+        batch_norms=batch_norms,
         **await _prepare_attack(bus, config, sources.dataset),
     )
     await bus.publish(started)

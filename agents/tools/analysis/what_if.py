@@ -171,7 +171,8 @@ class AggregatedRound:
             raise error
         base = aggregation.required_plan().base_model
         sums = [find_object(self._objects, ref) for ref in aggregation.helper_sums]
-        made = aggregation.made(find_object(self._objects, base), self._before, sums=sums)
+        earlier = [find_object(self._objects, ref) for ref in aggregation.earlier_models]
+        made = aggregation.made(find_object(self._objects, base), self._before, sums=sums, earlier=earlier)
         if made is None:
             return parameters_of(self._objects, base), self._before
         return made.model, None if made.server_state is None else made.server_state.tobytes()

@@ -259,7 +259,7 @@ def _batch_norms(manifest: ArtifactManifest) -> str:
     recorded = manifest.base.get("untrained_norms")
     untrained = recorded if isinstance(recorded, int) else 0
     layers = {
-        "means and variances are measured on each batch, and averaged like weights": measured,
+        "means and variances are measured on each batch, and averaged": measured,
         "means and variances stay those of the model": (manifest.build.fixed_norms or 0) - untrained,
         "frozen and never saw an example, so they normalise nothing (use --train full)": untrained,
     }

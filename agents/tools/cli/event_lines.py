@@ -193,7 +193,7 @@ def noun_of(view: RunView) -> str:
 def _rejected(data: UpdateRejected, view: RunView) -> str | None:
     so_far = view.rounds[data.round].rejections
     if so_far <= SHOWN_REJECTIONS:
-        return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}"
+        return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}; client {data.client}"
     if so_far == SHOWN_REJECTIONS + 1:
         metric = metric_of(task_type_of(view))
         return f"round {data.round}: more updates were rejected; the line with its {metric.name} will count them"
@@ -220,10 +220,14 @@ def _evaluated(data: ModelEvaluated, view: RunView) -> str:
     took = f", {round_.seconds:.1f} s" if round_.seconds is not None else ""
     backdoor = "" if data.updated.backdoor is None else f"backdoor {data.updated.backdoor:.1%}, "
     spent = "" if round_.privacy is None or round_.privacy.epsilon is None else f", ε {round_.privacy.epsilon:g}"
+    negative = round_.rules.published.negative_variances if round_.rules.published else 0
+    kept = (
+        f"; {number_of(negative, 'variances')} of batch norms became negative, and did not change" if negative else ""
+    )
     return (
         f"round {data.round}: {metric.named(data.updated.value)} on held-out {noun_of(view)} ({gain}){further}, "
         f"{f'mean error {error}, ' if error else ''}{backdoor}loss {data.updated.loss:.3f}, "
-        f"{round_.counted} of {round_.users} updates{rejected}{spent}{took}"
+        f"{round_.counted} of {round_.users} updates{rejected}{spent}{took}{kept}"
     )
 
 

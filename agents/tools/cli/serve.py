@@ -11,6 +11,7 @@ from typing import Annotated
 
 import typer
 
+from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller.cache import adopt_store
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -22,6 +23,7 @@ from fedbus.agents.runtime.connection import (
     shared_connection,
 )
 from fedbus.agents.runtime.location import SEEN_BY_SITES
+from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
@@ -156,10 +158,12 @@ def up(
         sites_port=sites,
         aggregators=aggregators,
     )
-    asyncio.run(until_interrupted(_up(system, mix, threads, reload)))
+    asyncio.run(until_interrupted(_up(system, mix, threads, reload, host)))
 
 
-async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None, reload: bool) -> None:
+async def _up(
+    running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None, reload: bool, host: str
+) -> None:
     async with running as system:
         system.connection.write(system.store)
         metrics_port = system.metrics_port
@@ -177,6 +181,8 @@ async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, thre
             shown = ports if metrics_port else "free ports, see the logs"
             console.print(f"metrics    /metrics on {metrics_host()}: {shown}", soft_wrap=True)
         _warn_of_other_login(system.connection, system.store)
+        if not is_loopback(host):
+            console.print(UNCLIPPED, soft_wrap=True)
         console.print(
             f"Start a run in another terminal: {_start_command(system.store)}    Stop with Ctrl-C.", soft_wrap=True
         )

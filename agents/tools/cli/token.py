@@ -9,11 +9,14 @@ from typing import Annotated, get_args
 
 import typer
 
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
+from fedbus.agents.runtime.run_control.run_lookup import first_event
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.bus.schemas.subjects import events_of, valid_token
+from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token
 
 app = typer.Typer(
@@ -84,6 +87,9 @@ async def create(
     ] = "",
 ) -> None:
     """Create a token and print it. It cannot be shown again, because only its hash is stored."""
+    # Imported here, because strategies need numpy, which loads slowly.
+    from fedbus.agents.core.rounds.settings import is_defended
+
     if (parse_role(role) == "help") != bool(name):
         raise typer.BadParameter("--role help and --name go together: such a token belongs to one helper")
     if run is not None and role not in ROLES_FOR_ONE_RUN:
@@ -95,13 +101,16 @@ async def create(
     token, record = new_token(parse_role(role), helper=helper, run=run, note=note[:100], limits=limits, expires=until)
     async with connected("token", writes=True) as bus:
         await bus.tokens.put(record)
-        is_unknown = run is not None and await bus.newest(events_of(run)) is None
+        first = None if run is None else await first_event(bus, run)
     typer.echo(token)
     errors.print(f"token {record.id}, role {record.role}{_limits(record)}. It cannot be shown again.", style="dim")
     if run is not None:
         for line in _how_to_use(token, record):
             errors.print(line, soft_wrap=True)
-    if is_unknown:
+    started = first.event.data if first else None
+    if record.role == "train" and not (isinstance(started, RunStarted) and is_defended(started.config)):
+        errors.print(UNCLIPPED, soft_wrap=True)
+    if run is not None and first is None:
         errors.print(
             f"There is no run {run} yet. Its clients wait until `fedbus run start --name {run}`.", soft_wrap=True
         )

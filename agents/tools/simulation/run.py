@@ -19,6 +19,7 @@ import numpy as np
 
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import norm_problem
+from fedbus.agents.core.learning.limits import OUTLIER_NORM
 from fedbus.agents.core.learning.scores import ModelScores, details_of, evaluation_of
 from fedbus.agents.core.privacy.client_rules import blank
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
@@ -274,6 +275,8 @@ class SimulatedRun(Driver):
         )
         if self._keeps_updates:
             self._objects.contents[trained.sha256] = trained.data
+        # The end of the round may leave such an update out, and the sum cannot give it back without its bytes.
+        self._adds_early &= (trained.norm or 0.0) <= OUTLIER_NORM
         self._publish(submitted)
         self._updates[self._log.last_sequence] = trained.data
         self._waiting_bytes += len(trained.data)
@@ -400,7 +403,9 @@ class _Evaluations:
         )
         self._contenders = contenders_with(evaluated, self._contenders)
         if not self._keeps_models:
-            self._drop_models(before=number)
+            # The running statistics of a stale update need the model that it was trained from.
+            spec = self._started.config.asynchronous
+            self._drop_models(before=number - (spec.max_staleness if spec and self._started.batch_norms else 0))
         return evaluated
 
     def _drop_models(self, *, before: int) -> None:

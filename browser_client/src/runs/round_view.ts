@@ -365,19 +365,22 @@ function applyRejected(view: RoundView, data: DataOf<'fedbus.update.rejected'>, 
     if (task.submitted_at !== null || isLate) return;
     task.client = data.client;
     reject(view, task, data.code, data.reason, time);
-  } else if (isOpen(view) && isCounted(task) && data.attempt === `seq-${view.sequences.get(data.user)}`) {
-    view.refused += 1;
-    view.excluded.add(data.user);
-    reject(view, task, data.code, data.reason, time);
+  } else if (data.attempt === `seq-${view.sequences.get(data.user)}`) {
+    if (isOpen(view) && isCounted(task)) leaveOut(view, task, data.code, data.reason, time);
+    // The end of the round has left an outlier out, and this event has the reason.
+    else if (task.code === data.code) task.reason ||= data.reason;
   }
 }
 
 /** Accept the updates up to the stream sequence `data.through`. Later ones are stale, or left to the next round. */
 function applyClosed(view: RoundView, data: DataOf<'fedbus.round.closed'>, time: string): void {
   Object.assign(view, { ended: data.reason, missing: data.missing, ended_at: time, closed_at: time });
+  const outliers = new Set(data.outliers);
   for (const task of [...view.tasks.values()]) {
     if (!isCounted(task)) continue;
-    if (view.sequences.get(task.user)! <= data.through) move(view, task, 'accepted');
+    const sequence = view.sequences.get(task.user)!;
+    if (outliers.has(sequence)) leaveOut(view, task, 'norm', '', time);
+    else if (sequence <= data.through) move(view, task, 'accepted');
     else if (view.leavesLate) postpone(view, task);
     else {
       view.refused += 1;
@@ -392,10 +395,15 @@ function applyChecked(view: RoundView, data: DataOf<'fedbus.seals.checked'>, tim
   for (const user of data.bad) {
     const task = view.tasks.get(user);
     if (task === undefined || !isCounted(task)) continue;
-    view.refused += 1;
-    view.excluded.add(user);
-    reject(view, task, 'seal', 'a helper cannot open its seal, or its user may not count again', time);
+    leaveOut(view, task, 'seal', 'a helper cannot open its seal, or its user may not count again', time);
   }
+}
+
+/** Reject an update that has counted so far. */
+function leaveOut(view: RoundView, task: TaskView, code: string, reason: string, time: string): void {
+  view.refused += 1;
+  view.excluded.add(task.user);
+  reject(view, task, code, reason, time);
 }
 
 /** Remove an update that the next round receives. */

@@ -3,7 +3,8 @@
  * decay, the proximal terms of FedProx (Li et al. 2020, arXiv 1812.06127) and Ditto (Li et al. 2021, arXiv 2012.04221),
  * and the control variates of SCAFFOLD (Karimireddy et al. 2020, arXiv 1910.06378).
  *
- * Each operation is rounded to float32. Factors are computed in double precision and rounded once.
+ * Each operation is rounded to float32. Factors are computed in double precision and rounded once. Running statistics
+ * of batch norms have no gradient, so they keep the values of the plain step.
  */
 import type { TaskSpec } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
@@ -58,7 +59,8 @@ export class CorrectedSteps {
     const { learning_rate: rate, weight_decay: decay, momentum } = this.spec;
     const { strength, anchor } = this.pull;
     const [parameters, change, velocity, drift] = [this.parameters, this.#change, this.#velocity, this.drift];
-    const count = parameters.length;
+    const count = parameters.length - this.spec.statistics;
+    parameters.set(stepped.subarray(count), count);
     // Storing a value in a Float32Array rounds it, too.
     for (let at = 0; at < count; at++) change[at] = parameters[at]! - stepped[at]!;
     if (decay > 0) {

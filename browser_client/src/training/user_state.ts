@@ -74,7 +74,7 @@ export function newState(task: TrainedTask): Float32Array<ArrayBuffer> | null {
   }
   // This is option II of SCAFFOLD. The subtraction from 0 gives no negative zero, as in Python.
   const divisor = Math.fround(steps * spec.learning_rate);
-  for (let at = 0; at < control.length; at++) {
+  for (let at = 0; at < control.length - spec.statistics; at++) {
     control[at] = 0 - drift[at]! + Math.fround(Math.fround(base[at]! - final[at]!) / divisor);
   }
   return control;

@@ -24,6 +24,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import token_subject
 from fedbus.bus.schemas.tokens import Role, TokenLimits, new_token
+from tests import builders
 from tests.broker.gateway.conftest import DEADLINE_S, JOIN, granted, id_of, reading, refused, serving, talking, update
 from tests.broker.gateway.test_client import ScriptedTrainer
 from tests.conftest import wait_for
@@ -241,6 +242,30 @@ async def test_the_operator_creates_lists_and_revokes_tokens_and_the_secret_is_n
     ):
         returned, output = await fedbus(*arguments)
         assert (returned, text in output) == (code, True), output
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_told"),
+    [
+        (None, True),
+        ({}, True),
+        ({"clip_to_median": 1.5, "strategy": "fednova"}, True),
+        ({"clip_to_median": 1.5}, False),
+        ({"strategy": "median"}, False),
+    ],
+    ids=str,
+)
+async def test_a_training_token_comes_with_a_warning_unless_its_run_is_defended(
+    nats: EmbeddedServer, bus: Bus, settings: dict[str, object] | None, is_told: bool
+) -> None:
+    arguments = ["token", "create", "--role", "train"]
+    if settings is not None:
+        started = builders.run_started(builders.config().model_copy(update=settings))
+        await bus.publish(started)
+        arguments += ["--run", started.run]
+    login = {"NATS_URL": nats.url, "NATS_TOKEN": nats.token}
+    result = await asyncio.to_thread(CliRunner().invoke, app, arguments, env=login)
+    assert (result.exit_code, "can ruin the model" in result.stderr) == (0, is_told)
 
 
 async def test_a_token_with_an_unreadable_record_is_refused(bus: Bus, tmp_path: Path) -> None:

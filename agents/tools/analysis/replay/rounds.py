@@ -251,7 +251,10 @@ class AggregatorReplay:
             case ModelPublished():
                 return self._check_model(data, aggregation, stored, outcome)
             case RoundClosed():
-                expected = self._as_read(aggregation, data).decide(self._driver.time)
+                state = self._as_read(aggregation, data)
+                # Older aggregators left out no outliers.
+                state.rejects_outliers &= bool(data.outliers)
+                expected = state.decide(self._driver.time)
             case RoundFailed(code=None | "too_few") if aggregation.state.plan is None:
                 # If a round could not be planned, the dispatcher has published round.failed.
                 return data
@@ -352,7 +355,8 @@ class AggregatorReplay:
             compare("the model", data.model.sha256, None)
             return None
         # The privacy contains the users' reports, which follow only from the unmasked sum.
-        expected = aggregation.published(data.model, data.server_state).model_copy(update={"privacy": data.privacy})
+        expected = aggregation.published(data.model, data.server_state, data.negative_variances)
+        expected = expected.model_copy(update={"privacy": data.privacy})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
         compare("the event", data, expected.model_copy(update={"inputs_digest": data.inputs_digest}))
         if not self._has_updates:
@@ -363,6 +367,7 @@ class AggregatorReplay:
             compare("the model", data.model.sha256, made.model.sha256)
             compare("the server state", state_digest(data), state_digest(made))
             compare("the privacy", data.privacy, made.privacy)
+            compare("the negative variances", data.negative_variances, made.negative_variances)
         else:
             compare("the model", data.model.sha256, made)
         return expected

@@ -91,6 +91,7 @@ class RoundReport(ModelFigures, _Numbered):
     updates_accepted: int = 0
     updates_missing: int = 0
     updates_rejected: int = 0
+    left_out: tuple[str, ...] = optional((), "user, client and reason of the first ten rejected updates")
     seconds: float | None = Field(default=None, description="from round.started to model.published")
     evaluation_seconds: float | None = Field(default=None, description="from model.published to model.evaluated")
     megabytes_up: float | None = Field(default=None, description="sent by all users; null until there is a model")
@@ -345,6 +346,7 @@ def _accepted_tasks(view: RoundView) -> list[TaskView]:
 def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> RoundReport:
     accepted, cost = view.counted, run.cost.rounds.get(view.number)
     closed, published, failed = view.rules.closed, view.rules.published, view.rules.failed
+    rejected = [task for _, task in sorted(view.tasks.items()) if task.state == "rejected"]
     return RoundReport(
         round=view.number,
         own_accuracy=own_accuracy,
@@ -354,6 +356,7 @@ def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> 
         updates_accepted=accepted,
         updates_missing=closed.missing if closed else view.users - accepted,
         updates_rejected=view.refused,
+        left_out=tuple(f"{task.user} (client {task.client}): {task.reason}" for task in rejected[:10]),
         seconds=view.seconds,
         evaluation_seconds=view.evaluation_seconds,
         megabytes_up=cost.bytes_up / MEGABYTE if cost else None,

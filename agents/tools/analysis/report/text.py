@@ -128,6 +128,9 @@ def results_in_words(report: Report) -> list[str]:
     """Return lines on the users' own examples, the best round, a last model that is a step back, and the result."""
     metric, things, own = metric_of(report.kind), noun_for_examples(report.kind), report.own_by_round
     lines = [f"ended: {report.reason}"] if report.status == "completed" and report.reason and not report.privacy else []
+    if rows := [row for row in report.rounds if row.left_out]:
+        first = f"first in round {rows[0].round} that of {rows[0].left_out[0]}"
+        lines.append(f"updates were left out in {number_of(len(rows), 'rounds')}, {first}")
     if own:
         newest = max(own)
         after = f"{metric.text(own[newest])} after round {newest}, " if newest else ""

@@ -259,7 +259,8 @@ export function Invitation(): JSX.Element {
           <p class="lead">
             Create a link that lets other devices train. Open it on a phone, or send it to other people. Anyone with the
             link can watch all runs and download the examples of the simulated users. It does not allow starting or
-            ending runs.
+            ending runs. Each device can ruin the model of a run, unless you start the run with “Clip to median” at 1.5
+            or with a robust strategy.
           </p>
           <button type="button" class="quiet" onClick={() => void invite()}>
             Show a QR code

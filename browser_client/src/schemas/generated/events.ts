@@ -121,6 +121,7 @@ export const RoundClosed = record({
   reason: text(),
   missing: integer(0),
   through: integer(1),
+  outliers: withDefault(list(integer(0)), []),
 });
 export type RoundClosed = Checked<typeof RoundClosed>;
 

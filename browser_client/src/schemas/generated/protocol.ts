@@ -143,6 +143,7 @@ export const TaskSpec = record({
   has_control: withDefault(flag, false),
   control: optional(Ref),
   protection: optional(TaskProtection),
+  statistics: withDefault(integer(0), 0),
 });
 export type TaskSpec = Checked<typeof TaskSpec>;
 

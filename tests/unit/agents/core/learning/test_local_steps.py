@@ -18,6 +18,10 @@ def read(case: dict[str, Any], name: str) -> list[np.float32] | None:
     return None if case[name] is None else list(np.frombuffer(base64.b64decode(case[name]), "<f4"))
 
 
+def is_statistic(case: dict[str, Any], at: int) -> bool:
+    return bool(at >= PARAMETERS - case["spec"].get("statistics", 0))
+
+
 def train(case: dict[str, Any], at: int, start: np.float32, anchor: np.float32, pull: float, drift: np.float32) -> Any:
     """Train one parameter alone, one rounded operation after the other."""
     spec, targets = case["spec"], read(case, "targets")
@@ -25,6 +29,9 @@ def train(case: dict[str, Any], at: int, start: np.float32, anchor: np.float32, 
     rate, velocity, p = spec["learning_rate"], F(0), start
     for target in targets[at::PARAMETERS] if case["trained"] else ():
         q = F(p + F(F(target - p) * F(0.125)))
+        if is_statistic(case, at):
+            p = q
+            continue
         s = F(p - q)
         if decay := spec.get("weight_decay"):
             s = F(s + F(F(rate * decay) * p))
@@ -52,7 +59,9 @@ def test_a_task_gives_the_bits_of_the_formulas(case: dict[str, Any]):
         c, own = (control or zeros)[at], (state or zeros)[at]
         end = train(case, at, start, start, spec.get("proximal", 0), F(c - own))
         assert delta[at] == (0 if is_own else F(end - base[at]))
-        if spec.get("has_control"):
+        if spec.get("has_control") and is_statistic(case, at):
+            expected = F(0)
+        elif spec.get("has_control"):
             duration = F(case["steps_taken"] * spec["learning_rate"])
             expected = F(F(own - c) + F(F(start - end) / duration)) if case["trained"] else own
         elif spec.get("personal"):

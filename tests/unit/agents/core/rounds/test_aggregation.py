@@ -204,7 +204,7 @@ def test_a_run_that_clips_rejects_an_update_without_a_norm() -> None:
 
 
 def test_a_run_without_clip_to_median_does_not_clip() -> None:
-    given = Round(clipping(None), [*HONEST, HUGE])
+    given = Round(clipping(None), [*HONEST, HUGE / 20])
     aggregation = given.read()
     given.add(aggregation)
     given.close(aggregation)

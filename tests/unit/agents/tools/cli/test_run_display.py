@@ -84,7 +84,7 @@ def test_a_log_has_two_lines_a_round() -> None:
 def test_the_first_rejections_of_a_round_are_told_and_the_others_counted() -> None:
     case = begun(users=9)
     told = [log_line(case.add(rejection(f"u{at}", f"upload-{at}", "digest")), case.view) for at in range(9)]
-    assert told[:3] == [f"round 1: update of u{at} rejected (digest): why" for at in range(3)]
+    assert told[:3] == [f"round 1: update of u{at} rejected (digest): why; client tab-1" for at in range(3)]
     assert told[3:] == [
         "round 1: more updates were rejected; the line with its accuracy will count them",
         *5 * [None],

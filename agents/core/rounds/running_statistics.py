@@ -1,0 +1,129 @@
+"""Average the running statistics of batch norms, whatever a strategy does to the weights.
+
+The last values of a model can be running means and variances: see ``RunStarted.batch_norms``. Clients measure them, and
+no gradient belongs to them. Momentum or a learning rate would move them beyond all measurements, and make variances
+negative. So the server replaces the strategy's result at these positions by the weighted mean of the clients' values.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+import numpy as np
+from pydantic import InstanceOf
+
+from fedbus.agents.core.learning.limits import FRACTION_BITS
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.strategies.accumulators import RunningMean
+from fedbus.agents.core.strategies.registry import AnyStrategy, built_in
+from fedbus.agents.core.strategies.strategy import (
+    ONE_STEP,
+    Accumulator,
+    LocalWork,
+    Parts,
+    Step,
+    Strategy,
+    Vector,
+    needs_work,
+)
+from fedbus.artifacts.manifest import ArtifactManifest
+
+_ROUNDING = 1e-6
+"""A variance of 0 can fall below 0 by this much through rounding alone."""
+
+
+def batch_norms_of(manifest: ArtifactManifest) -> tuple[int, ...]:
+    """Return the value of ``RunStarted.batch_norms`` for a model. The build keeps torch's names of the tensors."""
+    names, channels = [tensor.name for tensor in manifest.trainable], list[int]()
+    while len(names) > 2 and names[-2].endswith("running_mean") and names[-1].endswith("running_var"):
+        channels.append(manifest.trainable[len(names) - 1].count)
+        del names[-2:]
+    return tuple(reversed(channels))
+
+
+def statistics_warnings(config: RunConfig, manifest: ArtifactManifest) -> list[str]:
+    """Return a sentence if the run's settings cannot give the model's batch norms the right statistics."""
+    strategy = built_in().get(config.strategy)
+    if config.protection is not None:
+        why = "a protected run has to clip them and add its noise, because they reveal data too"
+    elif config.clip_norm is not None:
+        why = "they count towards the norm to which updates are clipped"
+    elif config.encoding.startswith("topk"):
+        why = f"--encoding {config.encoding} sends only some of them, in place of weights"
+    elif config.asynchronous is not None and strategy and strategy.AVERAGES_STATISTICS:
+        why = f"--strategy {config.strategy} mixes those of models of different ages"
+    else:
+        return []
+    text = f"The batch norms will have inexact running statistics: {why}. A model with GroupNorm needs none."
+    return [text] if batch_norms_of(manifest) else []
+
+
+def averaging_statistics(strategy: AnyStrategy, batch_norms: Sequence[int]) -> AnyStrategy:
+    """Return the strategy for a model with these batch norms."""
+    return _Averaging(strategy=strategy) if batch_norms and not strategy.AVERAGES_STATISTICS else strategy
+
+
+class _WithMean:
+    """The accumulator of a strategy, and the plain mean of the same updates."""
+
+    def __init__(self, inner: Accumulator, parameters: int) -> None:
+        self.inner, self.mean = inner, RunningMean(parameters)
+
+    @property
+    def weight(self) -> int:
+        return self.inner.weight
+
+    def add(self, user: str, parts: Parts, weight: int) -> None:
+        self.add_trained(user, parts, weight, ONE_STEP)
+
+    def add_trained(self, user: str, parts: Parts, weight: int, work: LocalWork) -> None:
+        if needs_work(self.inner):
+            self.inner.add_trained(user, parts, weight, work)
+        else:
+            self.inner.add(user, parts, weight)
+        self.mean.add(user, parts, weight)
+
+
+class _Averaging(Strategy[RunningMean | _WithMean]):
+    """A strategy whose result counts only for the weights."""
+
+    strategy: InstanceOf[Strategy]  # type: ignore[type-arg]
+
+    @property
+    def VECTORS(self) -> tuple[str, ...]:  # type: ignore[override]
+        return self.strategy.VECTORS
+
+    @property
+    def CLIPS(self) -> bool:  # type: ignore[override]
+        return self.strategy.CLIPS
+
+    def new_accumulator(self, parameters: int) -> RunningMean | _WithMean:
+        inner = self.strategy.new_accumulator(parameters)
+        # Clipping, partial sums and masks need the ``RunningMean`` itself.
+        return inner if isinstance(inner, RunningMean) else _WithMean(inner, parameters)
+
+    def step(self, updates: RunningMean | _WithMean, step: Step, /) -> None:
+        inner, mean = (updates, updates) if isinstance(updates, RunningMean) else (updates.inner, updates.mean)
+        self.strategy.step(inner, step)
+        total = np.frombuffer(mean.total, "<i8")[step.statistics]
+        step.model[step.statistics] = step.parent[step.statistics] + total / (max(1, mean.weight) * 2.0**FRACTION_BITS)
+
+
+def settle_statistics(step: Step, batch_norms: Sequence[int], earlier: Iterable[tuple[Vector, float]]) -> int:
+    """Correct the statistics in ``step.model`` for stale updates, and return the number of negative variances.
+
+    A stale update is the difference from an earlier model, so adding it to the round's model would repeat the changes
+    since then. Noise, a lossy encoding or a faulty client can still make a variance negative. Such a variance keeps its
+    earlier value, because a variance of 0 would multiply the layer's outputs by several hundred.
+
+    Args:
+        earlier: the models that stale updates were trained from, each with the share of these updates in the mean.
+    """
+    before, values = step.parent[step.statistics], step.model[step.statistics].astype(np.float64)
+    for model, share in earlier:
+        values += share * (model[step.statistics].astype(np.float64) - before)
+    is_variance = np.concatenate([np.repeat([False, True], channels) for channels in batch_norms])
+    is_negative = is_variance & (values < -_ROUNDING)
+    values[is_variance & (values < 0)] = 0
+    step.model[step.statistics] = np.where(is_negative, before, values)
+    return int(is_negative.sum())
