@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.protection_notices import Notice, check_protected_start, protection_notices
+from fedbus.agents.core.rounds.running_statistics import statistics_warnings
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.data_notices import data_notices, stored_data_notices
+from fedbus.agents.runtime.run_control.data_notices import DataNotice, data_notices, stored_data_notices
 from fedbus.agents.runtime.run_control.run_file import RunFile
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunObjects
-from fedbus.artifacts.manifest import load_manifest
+from fedbus.agents.runtime.run_control.run_setup import AnySources, DataForModel, RunObjects, RunSources
+from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects
 
 
@@ -39,7 +43,20 @@ async def start_notices(
         elif config.protection is not None:
             parameters = load_manifest(files.artifacts, verify=False).trainable_count
     check_protected_start(config, parameters, has_sites=has_sites, max_upload=max_upload)
+    if manifest := await _manifest_of(sources, objects):
+        notices += [DataNotice(text, True) for text in statistics_warnings(config, manifest)]
     return notices + protection_notices(config, parameters, is_simulated=is_simulated, earlier=file.earlier)
+
+
+async def _manifest_of(sources: AnySources, objects: Objects | None) -> ArtifactManifest | None:
+    """Return the manifest of the run's model, or None if it cannot be read. The start then reports why."""
+    with contextlib.suppress(FedbusError, OSError, ValidationError):
+        if isinstance(sources, RunSources):
+            return load_manifest(sources.artifacts, verify=False)
+        name = sources.artifacts if isinstance(sources, RunObjects) else sources.artifacts.name
+        if objects is not None and (ref := await objects.info(name)) is not None:
+            return ArtifactManifest.model_validate_json(await objects.get(ref))
+    return None
 
 
 async def _stored_facts(objects: Objects, names: RunObjects) -> tuple[int, RunDataset] | None:

@@ -21,11 +21,14 @@ from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
 from fedbus.agents.core.strategies.strategy import Step, Vector
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.data.dataset import load_dataset
+from fedbus.run_settings import run_of_arguments
 
 CHANNELS = (8, 16, 32)
 STATISTICS = slice(-2 * sum(CHANNELS), None)
@@ -171,6 +174,24 @@ def test_stale_updates_count_with_the_statistics_that_their_clients_measured(fol
     last = np.frombuffer(objects_of(run)[published(run)[-1].model.sha256], "<f4")
     np.testing.assert_allclose(last[STATISTICS], mean[STATISTICS], atol=1e-6)
     assert not (updates and run.replay().differences)
+
+
+@pytest.mark.parametrize(
+    ("settings", "why"),
+    [
+        ({"training": {"momentum": 0.9, "encoding": "int8"}, "strategy": "fedavgm", "clip_to_median": 1.5}, ""),
+        ({"protection": {"force": True}}, "a protected run"),
+        ({"max_update_norm": 1, "over_norm": "clip"}, "the norm"),
+        ({"training": {"encoding": "topk:0.1"}}, "--encoding topk:0.1"),
+        ({"strategy": "median", "asynchronous": {"buffer": 3}}, "--strategy median"),
+    ],
+)
+def test_a_run_says_at_its_start_if_statistics_cannot_be_right(
+    folder: Path, settings: dict[str, Any], why: str
+) -> None:
+    for model, expected in ((folder, bool(why)), (None, False)):
+        notices = without_waiting(start_notices(run_of_arguments(None, settings, None, model)))
+        assert [why in notice.text for notice in notices if "batch norms" in notice.text] == [True] * expected
 
 
 def test_a_variance_that_noise_makes_negative_is_counted_and_keeps_its_value(folder: Path) -> None:
