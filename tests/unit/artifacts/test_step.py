@@ -62,6 +62,7 @@ def test_recurrent_models_train_as_in_torch(name: str, tmp_path: Path) -> None:
         if (name, mode) != ("Llama", "*.bias")
     ],
 )
+@pytest.mark.in_ci("ViT-lora:2", "ConvNext-last-1", "MobileNetV2-full", "Llama-head")
 def test_models_of_hugging_face_train_as_in_torch(name: str, mode: str, tmp_path: Path) -> None:
     base = hugging_face(name, tmp_path / "base")
     manifest = build_artifacts(base, BuildOptions(mode, engines=(STEP,)), tmp_path / "out", command="test")
