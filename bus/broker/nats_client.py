@@ -84,6 +84,15 @@ class NatsClient(Client):
             attempt.subjects.add(subject)
         await super().publish(subject, *args, **options)
 
+    async def close(self) -> None:
+        """Close the connection. nats-py leaves the socket open if it was cancelled after a failed attempt."""
+        try:
+            await super().close()
+        finally:
+            transport: Any = self._transport
+            if transport is not None:
+                transport.close()
+
     async def _connect_to_server(self, s: Any) -> None:
         """Join lines before they are written.
 
