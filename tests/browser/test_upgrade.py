@@ -1,9 +1,10 @@
-"""A tab that is open during an upgrade of its gateway reloads itself once and continues."""
+"""A tab that is open during an upgrade of its gateway reloads itself once and continues. Saved models still load."""
 
 from __future__ import annotations
 
 import contextlib
 import shutil
+import subprocess
 from collections.abc import AsyncIterator
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -16,11 +17,12 @@ from fedbus.agents.core.client_protocol import presence
 from fedbus.agents.core.client_protocol.messages import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from tests.browser.conftest import WAIT_MS
+from tests.browser.conftest import CLIENT, WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.tabs import state, tab
 from tests.builders import config
 from tests.small_data import sources
+from tests.upgrade.releases import COMMITS, unpack
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
@@ -136,3 +138,37 @@ async def test_a_tab_that_ignores_the_method_of_a_run_reloads_before_it_trains(
             events = await system.events_until("shop", RunFinished)
             assert len(loads) == 1
     assert [event.client for event in events if isinstance(event, UpdateSubmitted)] == ["left"]
+
+
+SAVE = """async () => {
+  const model = await Model.load(`${other}/earlier`, { classes: ['lying', 'upright'], device: 'wasm' });
+  const numbers = [0, 1, 2, 3];
+  await model.fit(numbers.map(bar), numbers.map(number => number % 2), { epochs: 2 });
+  const [weights, zip] = [await base64(await model.save()), await base64(await model.export())];
+  return { weights, zip, predictions: await model.predict(numbers.map(bar)) };
+}"""
+OPEN = """async ({ weights, zip }) => {
+  const restored = await Model.load(`${other}/earlier`, { classes: ['lying', 'upright'], device: 'wasm' });
+  await restored.restore(blobOf(weights));
+  const models = [restored, await Model.load(blobOf(zip), { device: 'wasm' })];
+  return Promise.all(models.map(model => model.predict([0, 1, 2, 3].map(bar))));
+}"""
+
+
+@pytest.mark.upgrade
+async def test_models_that_the_released_package_saved_predict_the_same(
+    chromium: Browser, client_page: Path, tmp_path: Path
+) -> None:
+    from tests.browser.local_models import static_server
+
+    unpack(COMMITS[-1], tmp_path, "artifacts", "browser_client", "LICENSE")
+    earlier = tmp_path / "browser_client"
+    (earlier / "node_modules").symlink_to(CLIENT / "node_modules")
+    subprocess.run(["node_modules/.bin/vite", "build"], cwd=earlier, capture_output=True, check=True)  # noqa: ASYNC221
+    async with static_server(tmp_path, earlier / "dist") as server:
+        server.folders["earlier"] = tmp_path / "artifacts" / "default"
+        async with server.page(chromium) as page:
+            saved = await page.evaluate(SAVE)
+        server.folders["package"] = client_page
+        async with server.page(chromium) as page:
+            assert await page.evaluate(OPEN, saved) == [saved["predictions"]] * 2

@@ -10,9 +10,12 @@ import sys
 import venv
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 ROOT = Path(__file__).parents[2]
-COMMITS = ("6a2ee15", "819cc67", "65950f01")
+COMMITS = ("6a2ee15", "819cc67", "65950f01", "c6f98618")
 WITHOUT_WHEEL = "6a2ee15"
 """The wheel of this commit lacks the data files, so users installed it from a checkout, as its `make demo` did."""
 FOLDERS = {"agents", "artifacts", "bus", "data", "fedbus"}
@@ -34,11 +37,20 @@ class Version:
     def program(self) -> tuple[str, ...]:
         if self.source is None:
             return (str(self.python.with_name("fedbus")),)
-        is_released = not (self.source / "fedbus" / "agents").exists()
-        return (str(self.python), "-m", "agents.cli" if is_released else "fedbus.agents.cli")
+        package = "fedbus.agents" if (self.source / "fedbus" / "agents").exists() else "agents"
+        return (
+            str(self.python),
+            "-m",
+            f"{package}.tools.cli" if (self.source / "agents/tools").exists() else f"{package}.cli",
+        )
 
 
 TODAY = Version(Path(sys.executable), ROOT)
+
+
+def case(commit: str) -> Any:
+    """Return the commit as a parameter of a test. Only the latest release is upgraded in CI."""
+    return pytest.param(commit, marks=[pytest.mark.upgrade, *([] if commit == COMMITS[-1] else [pytest.mark.full])])
 
 
 def is_known(commit: str) -> bool:
@@ -49,16 +61,23 @@ def is_known(commit: str) -> bool:
     return done.returncode == 0
 
 
-def source_of(commit: str, folder: Path) -> Path:
-    """Write the commit's packages into a folder, with an empty web page."""
+def unpack(commit: str, folder: Path, *paths: str) -> None:
+    """Write files and folders of the commit into a folder. Skip the test if this checkout lacks the commit."""
+    if not is_known(commit):
+        pytest.skip(f"this checkout lacks the history: git fetch --unshallow brings {commit}")
     tree = subprocess.run(
         ["git", "ls-tree", "--name-only", commit], cwd=ROOT, check=True, capture_output=True, text=True
     )
-    wanted = (FOLDERS | FILES) & set(tree.stdout.split())
+    wanted = set(paths) & set(tree.stdout.split())
     packed = subprocess.run(["git", "archive", commit, *sorted(wanted)], cwd=ROOT, check=True, capture_output=True)
     # tarfile of Debian 12's Python 3.11.2 has no filters, and later versions warn without one.
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", str(folder)], input=packed.stdout, check=True)
+
+
+def source_of(commit: str, folder: Path) -> Path:
+    """Write the commit's packages into a folder, with an empty web page."""
+    unpack(commit, folder, *FOLDERS, *FILES)
     page = folder / "browser_client" / "dist" / "index.html"
     page.parent.mkdir(parents=True)
     page.write_text("<!doctype html><title>an earlier page</title>")
@@ -91,5 +110,14 @@ def upgrade(version: Version, folder: Path) -> None:
 
 def install(version: Version, *arguments: str) -> None:
     clean = {name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "SSL_CERT_FILE")}
-    command = [str(version.python), "-m", "pip", "install", "-q", "--disable-pip-version-check", *arguments]
+    command = [
+        str(version.python),
+        "-m",
+        "pip",
+        "install",
+        "-q",
+        "--disable-pip-version-check",
+        "--no-compile",
+        *arguments,
+    ]
     subprocess.run(command, check=True, env=clean)

@@ -12,14 +12,12 @@ from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.commands.test_streams import login, start_broker
 from tests.conftest import wait_for
-from tests.upgrade.releases import COMMITS, TODAY, Version, is_known, source_of
+from tests.upgrade.releases import COMMITS, TODAY, Version, case, source_of
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(600)]
 
 
 def released(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Version:
-    if not is_known(commit):
-        pytest.skip(f"this checkout lacks the history: git fetch --unshallow brings {commit}")
     return Version(TODAY.python, source_of(commit, tmp_path_factory.mktemp(commit)))
 
 
@@ -32,7 +30,7 @@ async def run(shell: Shell, version: Version, line: str, **environment: str) -> 
     assert await running.ended(within_s=120) == 0, running.said
 
 
-@pytest.mark.parametrize("commit", COMMITS[1:])
+@pytest.mark.parametrize("commit", [*map(case, COMMITS[1:])])
 async def test_agents_continue_a_run_after_the_streams_are_updated(
     commit: str, shell: Shell, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
@@ -54,6 +52,7 @@ async def test_agents_continue_a_run_after_the_streams_are_updated(
     assert "completed" in await shell.run("watch", "open", **operator)
 
 
+@pytest.mark.full
 async def test_one_command_removes_the_dead_letters_of_an_older_site(
     shell: Shell, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

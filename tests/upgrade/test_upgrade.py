@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -17,7 +18,7 @@ from tests.commands.conftest import Running, Shell
 from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
-from tests.upgrade.releases import COMMITS, TODAY, Version, installed, is_known, source_of, upgrade
+from tests.upgrade.releases import COMMITS, TODAY, Version, case, installed, source_of, upgrade
 
 CLASSES = ["t-shirt", "trouser", "pullover", "dress", "coat", "sandal", "shirt", "sneaker", "bag", "boot"]
 PAID = ("--labeller", "openai", "--label-model", "gpt-4o", "--users", "2", "--images", "2", "--rounds", "1")
@@ -57,23 +58,18 @@ def server() -> Iterator[LabelServer]:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(
-    "commit", [commit if commit == "819cc67" else pytest.param(commit, marks=pytest.mark.upgrade) for commit in COMMITS]
-)
+@pytest.mark.parametrize("commit", [commit if commit == "819cc67" else case(commit) for commit in COMMITS[:-1]])
 async def test_the_current_version_continues_the_runs_of_a_released_one(
     commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    if not is_known(commit):
-        pytest.skip(f"this checkout lacks the history: git fetch --unshallow brings {commit}")
     user = User(shell, Version(TODAY.python, source_of(commit, tmp_path_factory.mktemp(commit))), server)
     left = await leave(user, server)
     user.version = TODAY
     await go_on(user, left, server)
 
 
-@pytest.mark.upgrade
 @pytest.mark.timeout(1_800)
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", [*map(case, COMMITS)])
 async def test_pip_upgrades_a_released_version(
     commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
@@ -85,6 +81,34 @@ async def test_pip_upgrades_a_released_version(
     await go_on(user, left, server)
     await user.run("record", "open", "-o", "open.jsonl.gz")
     assert "identical to the recorded one" in await user.run("replay", "open.jsonl.gz")
+    if any(user.version.python.parents[1].glob("lib/*/site-packages/onnxruntime_training_cpu-*")):
+        await user.shell.close()
+        await return_to_the_training_build(user)
+
+
+async def return_to_the_training_build(user: User) -> None:
+    """Type the commands that fedbus advises after pip has put onnxruntime over the training build."""
+
+    async def follow(*words: str) -> None:
+        failed = await user.start(*words)
+        assert await failed.ended(within_s=120) == 1, failed.said
+        advice = re.search(r"\S+ -m pip uninstall .* install onnxruntime[\w=.-]*", failed.said)
+        assert advice, failed.said
+        typed = await user.shell.start_program("sh", "-ec", f"unset SSL_CERT_FILE; {advice[0]}", PYTHONPATH="")
+        assert await typed.ended(within_s=600) == 0, typed.said
+
+    await follow("doctor")
+    doctor = await user.start("doctor")
+    await doctor.ended(within_s=120)
+    assert re.search(r"^ok +onnxruntime .*\nok +native engine", doctor.said, re.MULTILINE), doctor.said
+    up = await user.up()
+    await follow("client", "--native", "1", "--engine", "ort-training")
+    await up.stop()
+
+    await user.up()
+    await user.start("client", "--native", "1", "--engine", "ort-training")
+    await user.run("run", "start", "--name", "training", "--users", "2", "--images", "2", "--rounds", "1", "--go")
+    await user.completes("training")
 
 
 @dataclass(frozen=True)

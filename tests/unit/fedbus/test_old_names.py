@@ -24,8 +24,9 @@ def test_each_old_name_leads_to_a_module_and_hides_none() -> None:
 
 
 @pytest.mark.skipif(not is_known(COMMITS[-1]), reason="this checkout lacks the released commit")
-def test_every_module_of_the_last_release_has_a_successor() -> None:
-    command = ["git", "ls-tree", "-r", "--name-only", COMMITS[-1], "agents", "artifacts", "bus", "data"]
+@pytest.mark.parametrize("commit", COMMITS[2:])
+def test_every_module_of_a_release_has_a_successor(commit: str) -> None:
+    command = ["git", "ls-tree", "-r", "--name-only", commit, "agents", "artifacts", "bus", "data"]
     files = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout.split()
     names = [file[:-3].removesuffix("/__init__").replace("/", ".") for file in files if file.endswith(".py")]
     assert len(names) > 600
