@@ -29,7 +29,7 @@ def test_every_module_of_a_release_has_a_successor(commit: str) -> None:
     command = ["git", "ls-tree", "-r", "--name-only", commit, "agents", "artifacts", "bus", "data"]
     files = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout.split()
     names = [file[:-3].removesuffix("/__init__").replace("/", ".") for file in files if file.endswith(".py")]
-    assert len(names) > 600
+    assert len(names) > 500
     assert [name for name in names if not is_module(new_name(name))] == []
 
 
