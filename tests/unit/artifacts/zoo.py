@@ -49,9 +49,26 @@ def hugging_face(name: str, folder: Path) -> Buildable:
         getattr(transformers, class_name)(config).save_pretrained(folder)
         return load_language_model(str(folder), tokens=16)
     config = getattr(transformers, f"{name}Config")(image_size=32, num_labels=5, **CLASSIFIERS[name])
-    getattr(transformers, f"{name}ForImageClassification")(config).save_pretrained(folder)
+    classifier = getattr(transformers, f"{name}ForImageClassification")(config)
+    if name.startswith("MobileNet"):
+        _as_if_pretrained(classifier)
+    classifier.save_pretrained(folder)
     (folder / "preprocessor_config.json").write_text(json.dumps({"size": {"height": 32, "width": 32}}))
     return load_base(str(folder))
+
+
+def _as_if_pretrained(model: nn.Module) -> None:
+    """Give a deep model batch norms that have seen examples, and weights that keep the size of the activations.
+
+    With new batch norms, a MobileNet is so sensitive that torch's steps in float32 differ from those in float64 by
+    more than their own size. ``test_parity_check.py`` covers such models.
+    """
+    for module in model.modules():
+        if isinstance(module, nn.Conv2d):
+            nn.init.kaiming_normal_(module.weight)
+        elif isinstance(module, nn.BatchNorm2d):
+            assert module.running_mean is not None
+            module.running_mean.normal_(std=0.1)
 
 
 class _Attention(nn.Module):
