@@ -90,6 +90,10 @@ class UserPayload(RoundPayload):
     user: UserToken = Field(description="name of the user whose examples the task trains on")
 
 
+MAX_BATCH_NORMS = 5_000
+"""Most batch norms with trained statistics in a model. A ResNet-152 has 155."""
+
+
 class RunStarted(Payload):
     """A run was created. The event holds its settings and refers to its dataset, training artifacts and base model.
 
@@ -122,7 +126,7 @@ class RunStarted(Payload):
         None, "number of classes; set only for the attack label-flip, whose labels depend on it", ge=2, le=10_000
     )
     forked_from: ForkedFrom | None = optional(None, "set if the run continues another one from one of its rounds")
-    batch_norms: tuple[Annotated[int, Field(ge=1)], ...] = optional(
+    batch_norms: Annotated[tuple[Annotated[int, Field(ge=1)], ...], Field(max_length=MAX_BATCH_NORMS)] = optional(
         (),
         "channels of each batch norm whose running statistics are trained; the model ends with the means and then the "
         "variances of each, which are only averaged; runs of earlier versions list none, and treat them as weights",

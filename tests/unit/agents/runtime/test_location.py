@@ -28,7 +28,7 @@ def test_a_site_reads_back_and_its_file_for_the_hub_has_no_labels(tmp_path: Path
     assert [user.user for user in site_users.users] == ["lyon-000", "lyon-001"]
     assert {user.shard.site for user in site_users.users} == {"lyon"}
     assert "lyon-000" in (tmp_path / TRUTH_FILE).read_text()
-    assert set(site_users.model_dump()) == {"site", "form", "classes", "users", "scaling"}
+    assert set(site_users.model_dump()) == {"site", "form", "classes", "users", "scaling", "examples"}
 
 
 async def test_a_site_reads_its_examples_whole_and_in_parts(tmp_path: Path, bus: Bus) -> None:
