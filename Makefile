@@ -64,7 +64,7 @@ test:           ## Pass lint, types and the ordinary tests, with real broker and
 	@$(MAKE) --no-print-directory -j2 --output-sync=target lint page-tests
 	@$(MAKE) --no-print-directory pytest
 
-test-slow: setup-dev  ## Pass the slow tests: large, chaos, docs and upgrade.
+test-slow: setup-dev  ## Pass the slow tests of CI: large, chaos, docs and upgrade.
 	@$(call pytest_of,($(SLOW)) and not full)
 
 test-full: setup-dev  ## Pass what CI leaves out: full-size cases, and further architectures, crash points and releases.
