@@ -191,8 +191,8 @@ class Step:
             values are 0 at first.
         users: the number of the run's users, of whom a round may select only some.
         learning_rate: the learning rate of the round's clients.
-        statistics: the positions of the running statistics of batch norms, if the model has any. They are no weights:
-            see ``Strategy.AVERAGES_STATISTICS``.
+        statistics: the positions of the running statistics of batch norms, if the model has any.
+            ``Strategy.AVERAGES_STATISTICS`` explains how they differ from weights.
     """
 
     round: int

@@ -6,11 +6,8 @@ import pickle
 import pickletools
 import shlex
 import struct
-import sys
-import zlib
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
@@ -208,12 +205,10 @@ def test_pickles_with_transposed_arrays_and_those_of_python_2_are_read() -> None
 
 
 @pytest.mark.usefixtures("_one_child")
-def test_a_file_of_joblib_is_named_and_converted(monkeypatch: pytest.MonkeyPatch) -> None:
-    # joblib writes this object in place of an array, and the array's bytes after it.
-    content = b"\x80\x04}\x8c\x01x\x8c\x13joblib.numpy_pickle\x8c\x11NumpyArrayWrapper\x93)\x81}b\x05\xff"
-    monkeypatch.setitem(sys.modules, "joblib", SimpleNamespace(load=lambda file: (X, Y)))
-    for name, pack in (("a.pkl", bytes), ("a.pkl", zlib.compress), ("a.pkl", gzip.compress), ("a.joblib", bytes)):
-        Path(name).write_bytes(pack(content))
+def test_a_file_of_joblib_is_named_and_converted() -> None:
+    joblib = pytest.importorskip("joblib")
+    for name, compress in (("a.pkl", 0), ("a.pkl", "zlib"), ("a.pkl", "gzip"), ("a.joblib", 0)):
+        joblib.dump((X, Y), name, compress)
         with pytest.raises(TableError, match="it is a file of joblib"):
             prepared(name)
     assert_images(prepared(convert("a.pkl")), range(12))
