@@ -36,7 +36,7 @@ COPY --from=page /page/dist /app/browser_client/dist/
 ENV PATH=/opt/fedbus/bin:$PATH PYTHONPATH=/app PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 # There is no git here: a digest of the source tells one version from another in `fedbus --version` and in metrics.
 RUN digest=$(find /app -type f | LC_ALL=C sort | xargs sha256sum | sha256sum | cut -c1-9) \
- && sed -i "s/^Version: .*/Version: 0.2.0+source.$digest/" /opt/fedbus/lib/python*/site-packages/fedbus-*.dist-info/METADATA
+ && sed -i "s/^Version: .*/Version: 0.3.0+source.$digest/" /opt/fedbus/lib/python*/site-packages/fedbus-*.dist-info/METADATA
 RUN PYTHONDONTWRITEBYTECODE= python -m compileall -q /app
 USER fedbus
 WORKDIR /var/lib/fedbus

@@ -54,10 +54,10 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def test_each_commit_has_a_version_above_the_released_ones(source: Path) -> None:
     newest = git(source, "rev-parse", "HEAD")
-    assert version(source) == f"0.2.20270309+g{newest[:9]}"
+    assert version(source) == f"0.3.20270309+g{newest[:9]}"
     git(source, "checkout", "-q", "HEAD~1")
     try:
-        assert version(source).startswith("0.2.20270301+g")
+        assert version(source).startswith("0.3.20270301+g")
     finally:
         git(source, "checkout", "-q", "main")
 
@@ -67,4 +67,4 @@ def test_a_shallow_clone_has_the_same_version_and_an_archive_the_same_hash(sourc
     assert version(tmp_path / "shallow") == version(source)
     (tmp_path / "archive").mkdir()
     subprocess.run(["tar", "-xC", tmp_path / "archive"], input=git_bytes(source, "archive", "HEAD"), check=True)
-    assert version(tmp_path / "archive") == f"0.2.0+g{git(source, 'rev-parse', 'HEAD')[:9]}"
+    assert version(tmp_path / "archive") == f"0.3.0+g{git(source, 'rev-parse', 'HEAD')[:9]}"

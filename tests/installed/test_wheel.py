@@ -56,7 +56,7 @@ def test_a_program_uses_the_installed_package(environment: Path, folder: Path) -
         timeout=60,
     ).stdout.split()
     assert said[0].startswith(str(environment.parent))
-    assert said[1] > "0.2"
+    assert said[1] > "0.3"
     assert said[2] == "[]"
 
 

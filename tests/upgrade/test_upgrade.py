@@ -77,7 +77,7 @@ async def test_pip_upgrades_a_released_version(
     user = User(shell, installed(commit, folder), server)
     left = await leave(user, server)
     upgrade(user.version, folder)
-    assert "fedbus 0.2" in await user.run("--version")
+    assert "fedbus 0.3" in await user.run("--version")
     await go_on(user, left, server)
     await user.run("record", "open", "-o", "open.jsonl.gz")
     assert "identical to the recorded one" in await user.run("replay", "open.jsonl.gz")
