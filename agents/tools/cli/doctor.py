@@ -16,17 +16,18 @@ from urllib.request import getproxies_environment
 import typer
 from rich.markup import escape
 
+from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, BrokerDiscovery
+from fedbus.agents.runtime.connection import BrokerDiscovery
 from fedbus.agents.runtime.engines import choose
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
+from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.artifacts.engines import installed_builds, repair_command
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.connect import UPGRADE, check_server_version
 from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.server import check_port_free, find_nats_server
-from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT
 from fedbus.bus.errors import FedbusError, ServerTooOldError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.payload import OPERATOR
@@ -36,7 +37,6 @@ VERSION_S = 10
 """Seconds to wait until a program has printed its version."""
 BROKER_S = 2.0
 """Seconds to wait for the broker of ``NATS_URL``."""
-PORTS = {"dashboard": DEFAULT_GATEWAY_PORT, "broker": DEFAULT_BROKER_PORT}
 
 
 @dataclass(frozen=True)
@@ -91,8 +91,9 @@ def examine() -> Iterator[Finding]:
     yield _checked("sample images", lambda: str(len(load_dataset(DEFAULT_USERS_DATA).images)))
     yield _checked("held-out images", lambda: str(len(load_dataset(DEFAULT_HELD_OUT_DATA).images)))
     yield _imported("torch", "for building artifacts of other models", install_command("fedbus[export]"), needed=False)
-    for name, port in PORTS.items():
-        yield _port(name, port)
+    ports = {"dashboard": GatewaySettings().port, "broker": SystemSettings().broker_port}
+    # With 0, the system chooses a free port.
+    yield from (_port(name, port) for name, port in ports.items() if port)
     yield from _proxies()
 
 
