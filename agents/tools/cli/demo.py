@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from dataclasses import replace
@@ -335,8 +336,18 @@ def _prepare_source(source: Path, out: Path, *, model: str | None, has_labels: b
     request = Preparation(
         source, out, model=artifacts, default_share=HELD_OUT_SHARE, seed=seed, for_new_model=model is None
     )
-    with progress_of_steps() as show:
-        prepared = prepare_data(request, progress=show)
+    by_hand = replace(
+        request, out=Path("DIR"), held_out=HELD_OUT_SHARE, for_new_model=request.for_new_model and source.is_dir()
+    )
+    advice = f"add the option to this command, and use --data DIR/{USERS}:"
+    try:
+        with progress_of_steps() as show:
+            prepared = prepare_data(request, progress=show)
+    except FedbusError as error:
+        # The hint names an option of `data prepare`, which the demo does not have.
+        if re.search(r"(^| )--\w", error.hint) and "fedbus " not in error.hint:
+            error.hint += f"; {advice} {prepare_command(by_hand)}"
+        raise
     if has_labels:
         print_prepared(prepared)
     else:
@@ -345,16 +356,8 @@ def _prepare_source(source: Path, out: Path, *, model: str | None, has_labels: b
     if notes := [note for note in prepared.notes if "--split" in note or "--user " in note]:
         for note in () if has_labels else notes:
             print_line(note)
-        command = prepare_command(
-            replace(
-                request,
-                out=Path("DIR"),
-                held_out=HELD_OUT_SHARE,
-                for_new_model=request.for_new_model and source.is_dir(),
-            )
-        )
-        print_line(f"To change what is held out, add the option to this command, and use --data DIR/{USERS}:")
-        print_line(f"  {command}")
+        print_line(f"To change what is held out, {advice}")
+        print_line(f"  {prepare_command(by_hand)}")
     return {"data": out / USERS, **({"artifacts": artifacts} if artifacts else {})}
 
 

@@ -101,3 +101,15 @@ def test_the_command_for_a_table_beside_images_gives_them_their_labels(
     run(line[line.index("fedbus data") :])
     assert load_dataset(Path("data")).classes == ("flu", "none")
     assert "it may be finding, patient: --label finding" in run("fedbus data prepare scans/labels.csv -o other")
+
+
+def test_the_demo_leads_to_the_command_that_has_the_option_of_a_hint(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    rows = [f"{at * at % 53},{'ny'[at % 3 == 0]},{at * 7 % 41},{'ab'[at % 2]}" for at in range(60)]
+    Path("my table.csv").write_text("\n".join(["age,smoker,pressure,ill", *rows]))
+    error = CliRunner().invoke(app, ["demo", "--data", "my table.csv", "--clients", "native:1"]).exception
+    assert "--label 'ill'" in error.hint
+    run(f"{error.hint[error.hint.index('fedbus data prepare') :]} --label ill")
+    assert load_dataset(Path("DIR/users")).classes == ("a", "b")
