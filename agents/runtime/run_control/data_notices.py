@@ -37,7 +37,7 @@ def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
         ]
         if not is_sample(sources.users):
             chosen = UserExamples(users, config.images_per_user, sources.partition)
-            lines.append(unused_in(sources.users, chosen, config.seed))
+            lines += [_skipped_in(sources), unused_in(sources.users, chosen, config.seed)]
         elif not sites:
             return []
         elif users > 0:
@@ -58,6 +58,17 @@ def stored_data_notices(config: RunConfig, dataset: RunDataset) -> list[Notice]:
     # A stored dataset does not name its source, so the sample is recognised by its classes.
     is_own = dataset.has_sites or dataset.classes != manifest_in(DEFAULT_HELD_OUT_DATA).classes
     return _label_and_site_notices(config, dataset.has_sites) if is_own else []
+
+
+def _skipped_in(sources: RunSources) -> str:
+    """Return a sentence on the rows and files that gave no example, or an empty text if there are none."""
+    folders = dict.fromkeys(folder for folder in (sources.users, sources.evaluated_on) if folder.is_dir())
+    if not (skipped := [entry for folder in folders for entry in manifest_in(folder).skipped]):
+        return ""
+    return (
+        f"Preparing {manifest_in(sources.users).name} skipped {len(skipped):,} of its rows or files, such as "
+        f"{skipped[0].source} ({skipped[0].reason})."
+    )
 
 
 def _label_and_site_notices(config: RunConfig, has_sites: bool) -> list[Notice]:

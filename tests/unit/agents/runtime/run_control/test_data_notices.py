@@ -88,6 +88,14 @@ def test_unused_examples_and_classes_are_counted(
     assert [f"The run uses {expected}" in line for line in lines] == ([True] if expected else [])
 
 
+def test_rows_that_the_preparation_skipped_are_counted(tmp_path: Path) -> None:
+    rows = [f"{at * at % 53},{'' if at in (3, 17) else 'ab'[at % 2]}" for at in range(22)]
+    (tmp_path / "gaps.csv").write_text("\n".join(["age,label", *rows]))
+    data = fedbus.prepare(tmp_path / "gaps.csv", tmp_path / "data")
+    (line,) = said(users=1, examples_per_user=data.summary.examples, sources={"data": data.folder / "users"})
+    assert line.startswith("Preparing gaps.csv skipped 2 of its rows or files, such as ")
+
+
 def test_the_sample_has_wrong_labels_and_no_notice() -> None:
     assert run_of({"users": 3}, Path()).config.labelling.error_rate == 0.05
     assert said(users=3) == []
