@@ -354,7 +354,7 @@ def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> 
         mismatched_images=view.mismatched_images if view.has_predictions and not view.is_masked else None,
         trained_images=None if view.is_masked else view.trained_images,
         updates_accepted=accepted,
-        updates_missing=closed.missing if closed else view.users - accepted,
+        updates_missing=closed.missing if closed else max(0, view.users - accepted - view.refused),
         updates_rejected=view.refused,
         left_out=tuple(f"{task.user} (client {task.client}): {task.reason}" for task in rejected[:10]),
         seconds=view.seconds,

@@ -113,11 +113,12 @@ def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdo
 
     rows = [["base", *scores(0, report.base), *[NONE] * 3]] if report.base else []
     for row in report.rounds:
-        updates = f"{row.updates_accepted}/{row.updates_accepted + row.updates_missing}"
+        expected = row.updates_accepted + row.updates_missing + row.updates_rejected
+        updates = f"{row.updates_accepted}/{expected}"
         time = NONE if row.seconds is None else time_text(row.seconds)
         trained = NONE if row.trained_images is None else str(row.trained_images)
         spent = epsilon_text(row.privacy.epsilon) if row.privacy else trained
-        if row.seconds is not None and not row.updates_accepted + row.updates_missing:
+        if row.seconds is not None and not expected:
             # The simulation kept no events of users.
             spent, updates = (spent if row.privacy else NONE), NONE
         rows.append([f"round {row.round}", *scores(row.round, row), spent, updates, time])

@@ -219,7 +219,7 @@ export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.
         mark={round.quorum / Math.max(1, round.users)}
       />
       <p class="lead">
-        {counted(received)} of {quantity(round.users, 'updates')} received, {counted(round.quorum)} needed (quorum)
+        {counted(received)} of {quantity(round.users, 'updates')} accepted, {counted(round.quorum)} needed (quorum)
         {rejected > 0 && (
           <>
             , <b data-tone="loss">{rejected} rejected</b>

@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import MAX_OUTLIERS, RoundClosed, UpdateRejected
 from fedbus.agents.core.strategies.strategy import Vector
 from fedbus.agents.tools.analysis.report import results_in_words
+from fedbus.agents.tools.analysis.report.text import model_rows
 from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from tests.builders import config
@@ -96,6 +97,11 @@ def test_a_simulation_names_the_outlier_and_replays(settings: dict[str, Any]) ->
     assert all((row.loss or 0) < 5 for row in run.report().rounds)
     assert "that of user-000 (client " in results_in_words(run.report())[0]
     assert not run.replay().differences
+
+
+def test_the_report_counts_an_outlier_among_the_expected_updates() -> None:
+    report = fedbus.simulate(train=train, workers=1, users=4, examples_per_user=2, rounds=1).report()
+    assert "3/4" in model_rows(report, str)[-1]
 
 
 def test_the_state_of_an_outlier_is_not_kept() -> None:
