@@ -34,6 +34,8 @@ def markdown_text(text: str) -> str:
 
 def size_text(count: int) -> str:
     """Return a number of bytes for a message, such as "1.5 GB"."""
+    if count < 50_000:
+        return f"{count / 1e3:.1f} kB"
     return f"{count / 1e9:.1f} GB" if count >= 1e8 else f"{count / 1e6:.1f} MB"
 
 

@@ -202,7 +202,7 @@ def serve(descriptor: int) -> None:
         except (FedbusError, ImportError) as error:
             answer = ("error", error)
         except MemoryError:
-            answer = ("error", ChildProcessError("reading it takes more memory than this machine has"))
+            answer = ("error", ChildProcessError("it declares more data than fit into memory"))
         except Exception as error:
             # For damaged files, libraries raise nearly any exception.
             cause = getattr(error, "strerror", None) or str(error) or type(error).__name__
