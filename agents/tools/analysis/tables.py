@@ -307,7 +307,8 @@ def as_pandas(table: ResultTable) -> Any:
     columns = zip(*table.rows, strict=True) if table.rows else [()] * len(table.columns)
     return pandas.DataFrame(
         {
-            name: pandas.Series(list(values), dtype=types.get(kind))
+            # Only the type with a capital letter can hold missing integers.
+            name: pandas.Series(list(values), dtype="Int64" if kind is int and None in values else types.get(kind))
             for (name, kind), values in zip(table.columns.items(), columns, strict=True)
         }
     )

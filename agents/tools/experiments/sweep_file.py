@@ -61,10 +61,11 @@ class Dimension(NamedTuple):
         return float if kinds <= {int, float, type(None)} and kinds != {type(None)} else str
 
     def value_of(self, label: str) -> bool | int | float | str | None:
-        """Return the value with this label, which has the type ``kind`` or is None."""
-        value = next((choice.value for choice in self.choices if choice.label == label), None)
+        """Return the value with this label, which has the type ``kind``. A baseline for several values has None."""
         if self.kind is str:
             return label
+        own = label.removeprefix(f"{CENTRAL}, ")
+        value = next((choice.value for choice in self.choices if choice.label == own), None)
         return None if value is None else self.kind(value)
 
 

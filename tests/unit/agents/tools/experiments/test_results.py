@@ -84,6 +84,19 @@ def test_the_accuracy_of_the_users_has_a_column_if_it_was_measured():
     assert as_frame(made.table())["users_accuracy_mean"].isna().all()
 
 
+@pytest.mark.parametrize(
+    ("setting", "values"),
+    [("training.epochs", [1, 2, 1, 2]), ("training.augmentations", [1, 2, None])],
+    ids=["own", "shared"],
+)
+def test_central_baselines_have_their_integer_settings_in_a_data_frame(setting, values):
+    table = results([0.5] * len(values), grid={setting: [1, 2]}, central=True).table(typed=True)
+    assert as_polars(table)[setting].to_list() == values
+    frame = as_pandas(table)
+    assert frame[setting].dropna().tolist() == [value for value in values if value]
+    assert frame["central"].tolist() == [False, False] + [True] * (len(values) - 2)
+
+
 def test_missing_seeds_are_named():
     table = text_table(results([0.5, None, None, None], grid={"rounds": [1, 2]}, seeds=2))
     assert table.rows[0][1] == "50.0 (1 of 2 seeds)"
