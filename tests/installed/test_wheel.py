@@ -67,7 +67,7 @@ def test_an_installed_demo_trains_reports_and_replays(environment: Path, folder:
     assert report["status"] == "completed"
     models = ("--model", "out/inference.onnx", "--model", "out/inference.onnx")
     sample = site_packages(environment) / "fedbus" / "data" / "fashion_mnist" / "held_out"
-    assert "2000 images" in fedbus(environment, folder, "evaluate", *models, "--data", str(sample))
+    assert "2000 examples" in fedbus(environment, folder, "evaluate", *models, "--data", str(sample))
     assert "identical to the recorded one" in fedbus(environment, folder, "replay", "out/recording.jsonl.gz")
 
 
