@@ -272,6 +272,7 @@ def build(folder: Path, kind: str) -> Path:
 
 @pytest.mark.large
 @pytest.mark.parametrize("model", ["default/", "scratch/"])
+@pytest.mark.in_ci("default/")
 async def test_the_defaults_learn_from_15_pictures(
     school: School, browser: Browser, tmp_path: Path, model: str
 ) -> None:

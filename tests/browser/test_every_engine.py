@@ -130,6 +130,7 @@ async def test_with_webgpu_only_shape_computations_run_on_the_cpu(
 
 @pytest.mark.large
 @pytest.mark.parametrize("stored", ["float16", "int8"])
+@pytest.mark.in_ci("int8")
 async def test_a_reduced_backbone_gives_the_same_update_on_every_engine(
     chromium_with_gpu: Browser, harness_page: Path, tmp_path: Path, stored: ReducedAs
 ) -> None:

@@ -78,6 +78,7 @@ def config_of(method: str) -> RunConfig:
 
 @pytest.mark.large
 @pytest.mark.parametrize("method", METHODS)
+@pytest.mark.in_ci("momentum", "scaffold", "ditto")
 async def test_a_tab_and_a_native_client_get_the_model_of_the_simulation(
     system: System, chromium: Browser, tmp_path: Path, method: str
 ) -> None:
@@ -117,6 +118,7 @@ async def test_a_tab_and_a_native_client_get_the_model_of_the_simulation(
 
 @pytest.mark.large
 @pytest.mark.parametrize("engine", ["ort-wasm", "ort-webgpu", "ort-training"])
+@pytest.mark.in_ci("ort-wasm", "ort-training")
 async def test_each_engine_of_the_browser_gets_corrected_parameters(
     chromium_with_gpu: Browser, harness_page: Path, engine: str
 ) -> None:

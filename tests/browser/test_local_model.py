@@ -247,6 +247,7 @@ LOSE_GPU = """(step, read) => {
 
 @pytest.mark.large
 @pytest.mark.parametrize(("step", "read"), [(5, 0), (6, 1)], ids=["in a step", "in a validation"])
+@pytest.mark.in_ci("in a step")
 async def test_the_cpu_continues_a_training_whose_gpu_is_lost(
     server: Server, chromium_with_gpu: Browser, client_page: Path, step: int, read: int
 ) -> None:

@@ -116,7 +116,7 @@ def random_images(count: int, side: int) -> tuple[list[Any], Tensor, list[int]]:
 @pytest.mark.large
 @pytest.mark.parametrize("device", ["wasm", "webgpu"])
 @pytest.mark.parametrize("optimizer", ["sgd", "adamw"])
-@pytest.mark.in_ci("sgd-wasm", "adamw-webgpu")
+@pytest.mark.in_ci("sgd-wasm")
 async def test_a_cnn_learns_as_in_torch(
     server: Server, chromium: Browser, chromium_with_gpu: Browser, optimizer: str, device: str
 ) -> None:

@@ -31,6 +31,7 @@ SETTINGS: list[tuple[float, float, float | None]] = [(0.01, 0.0, None), (0.03, 0
 
 @pytest.mark.large
 @pytest.mark.parametrize("kind", ["sgd", "adamw"])
+@pytest.mark.in_ci("adamw")
 async def test_rate_decay_and_clipping_take_effect_as_in_torch(
     chromium: Browser, harness_page: Path, kind: Kind
 ) -> None:

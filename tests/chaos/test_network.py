@@ -189,6 +189,7 @@ async def test_a_run_over_a_bad_network_ends_with_the_same_model(
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("line", ["broker", "gateway"])
+@pytest.mark.in_ci("gateway")
 async def test_a_line_that_is_lost_again_and_again_changes_nothing(
     line: str, undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:

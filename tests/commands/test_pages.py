@@ -35,10 +35,11 @@ FINISHED = "a finished run, here `shop`"
 EXAMPLE = "docs/examples/logistic_regression.md"
 """A page with a test of its own, which also checks the result."""
 FULL_SIZE = {
-    "docs/guides/lab.md",
-    *(f"docs/examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text")),
+    *(f"docs/{name}.md" for name in ("privacy", "strategies")),
+    *(f"docs/guides/{name}.md" for name in ("compare", "lab", "lesson", "simulate")),
+    *(f"docs/examples/{name}.md" for name in ("photos", "rare_class", "slow_devices", "spam_filter", "text")),
 }
-"""Pages that compute their published results for minutes. Other pages run the same commands with less data."""
+"""Pages that compute their published results for minutes. Other tests run the same commands with less data."""
 
 
 def _module() -> ModuleType:

@@ -59,6 +59,7 @@ async def test_hostile_users_do_the_same_in_a_simulation_and_a_live_run():
 
 @pytest.mark.large
 @pytest.mark.parametrize("kind", ["classes", "quantity", "text"])
+@pytest.mark.in_ci("text")
 async def test_other_types_of_data_end_with_the_same_model_too(kind: str, tmp_path: Path):
     draw = np.random.default_rng(0)
     frame = pd.DataFrame({"size": draw.integers(20, 200, 120), "town": draw.choice(["Bonn", "Ulm"], 120)})

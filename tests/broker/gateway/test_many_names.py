@@ -59,6 +59,7 @@ async def submit(talk: Talk, lease: str, upload: int) -> bool:
 
 
 @pytest.mark.parametrize("kind", [KINDS[0], *(pytest.param(kind, marks=pytest.mark.large) for kind in KINDS[1:])])
+@pytest.mark.in_ci("drip")
 async def test_a_round_completes_although_fifty_clients_take_tasks_and_do_none(
     bus: Bus, tmp_path: Path, kind: Kind
 ) -> None:

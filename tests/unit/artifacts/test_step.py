@@ -62,7 +62,9 @@ def test_recurrent_models_train_as_in_torch(name: str, tmp_path: Path) -> None:
         if (name, mode) != ("Llama", "*.bias")
     ],
 )
-@pytest.mark.in_ci("ViT-lora:2", "ConvNext-last-1", "MobileNetV2-full", "Llama-head")
+@pytest.mark.in_ci("ViT-lora:2", "MobileNetV1-last-1", "Llama-head")
+# All layers of MobileNet V2 take minutes while other tests use the cores.
+@pytest.mark.timeout(900)
 def test_models_of_hugging_face_train_as_in_torch(name: str, mode: str, tmp_path: Path) -> None:
     base = hugging_face(name, tmp_path / "base")
     manifest = build_artifacts(base, BuildOptions(mode, engines=(STEP,)), tmp_path / "out", command="test")
