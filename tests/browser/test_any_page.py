@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import shlex
 import shutil
 import subprocess
@@ -25,6 +24,7 @@ from tests.browser.any_page_steps import (
     until,
 )
 from tests.browser.conftest import ISOLATION
+from tests.browser.in_firefox import RESULT, printed_in_firefox
 from tests.conftest import wait_for
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -169,18 +169,15 @@ async def test_a_missing_file_is_named(
 @pytest.mark.parametrize(
     "policy", [FROM_GATEWAY, FROM_GATEWAY.replace(" 'wasm-unsafe-eval'", "")], ids=["ok", "strict"]
 )
-async def test_firefox_trains_with_threads_or_names_the_policy(school: School, policy: str) -> None:
-    firefox, site = shutil.which("firefox-esr") or shutil.which("firefox"), school.site
-    assert firefox is not None, "install Debian's package firefox-esr"
-    site.texts["both.js"] = BOTH_PARTS.replace("PACKAGE", site.gateway)
+async def test_firefox_trains_with_threads_or_names_the_policy(school: School, policy: str, tmp_path: Path) -> None:
+    site, printing = school.site, f"dump(`{RESULT}${{JSON.stringify(await useBoth())}}\\n`);"
+    site.texts["both.js"] = BOTH_PARTS.replace("PACKAGE", site.gateway) + printing
     site.token = await school.start(f"firefox{len(policy)}")
     filled = policy.format(http=site.gateway, ws=site.gateway.replace("http", "ws"))
     site.headers = ISOLATION | {"Content-Security-Policy": filled}
-    command = ["node", Path(__file__).with_name("firefox_page.mjs"), firefox, f"{site.origin}/both.html", "useBoth()"]
-    done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=200)
-    assert done.returncode == 0, done.stderr
+    results = await printed_in_firefox(f"{site.origin}/both.html", tmp_path)
     expected = "2 threads" if policy == FROM_GATEWAY else "content_policy"
-    assert [result.partition(":")[0] for result in json.loads(done.stdout)] == [expected] * 2, done.stdout
+    assert [result.partition(":")[0] for result in results] == [expected] * 2, results
 
 
 async def test_a_page_with_https_cannot_use_addresses_without_it(school: School, chromium: Browser) -> None:

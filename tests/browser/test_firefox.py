@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 from pathlib import Path
 
 import pytest
 
 from fedbus.agents.core.schemas.events import RunFinished, UpdateSubmitted
+from tests.browser.in_firefox import firefox
 from tests.browser.system import TOKEN, whole_system
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large, pytest.mark.timeout(400)]
@@ -27,14 +27,12 @@ SCRIPT = Path(__file__).with_name("firefox.mjs")
 
 
 async def test_firefox_draws_every_view_and_trains(tmp_path: Path, client_page: Path) -> None:
-    firefox = shutil.which("firefox-esr") or shutil.which("firefox")
-    if firefox is None:
-        pytest.fail("Firefox is missing: install Debian's package firefox-esr")
     async with whole_system(tmp_path, client_page) as system, system.gateway() as url:
         await system.start("fox", users=3)
-        views = [f"{url}/?client=fox{number}#/{view}?token={TOKEN}" for number, view in enumerate(VIEWS)]
+        # Under a driver, Firefox may hang with several threads: see in_firefox.py.
+        views = [f"{url}/?client=fox{number}&threads=1#/{view}?token={TOKEN}" for number, view in enumerate(VIEWS)]
         node = await asyncio.create_subprocess_exec(
-            "node", SCRIPT, firefox, tmp_path, *views, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
+            "node", SCRIPT, firefox(), tmp_path, *views, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
         )
         output, errors = await node.communicate()
         assert node.returncode == 0, errors.decode()

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import io
-import json
 import shutil
-import subprocess
 from functools import partial
 from pathlib import Path
 
@@ -24,6 +21,7 @@ from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.data.dataset import load_dataset
 from fedbus.data.images.decoding import read_image
 from tests.browser.conftest import DIST, build, is_dist_current, launched
+from tests.browser.in_firefox import value_in_firefox
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce
 
@@ -102,15 +100,10 @@ async def test_a_laptops_camera_is_on_only_until_the_photo_is_taken(chromium: Br
 
 
 async def test_firefox_starts_the_model(kept: Path) -> None:
-    firefox = shutil.which("firefox-esr") or shutil.which("firefox")
-    assert firefox is not None, "install Debian's package firefox-esr"
     started = """new Promise((resolve) => setInterval(() => {
         if (document.querySelector('input, .problem')) resolve(document.querySelector('main p').textContent);
     }, 50))"""
-    command = ["node", str(Path(__file__).with_name("firefox_page.mjs")), firefox, kept.as_uri(), started]
-    done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=100)
-    assert done.returncode == 0, done.stderr
-    assert ", ".join(THINGS) in json.loads(done.stdout)
+    assert ", ".join(THINGS) in await value_in_firefox(kept.as_uri(), started)
 
 
 async def test_a_damaged_file_says_what_to_do(chromium: Browser, kept: Path) -> None:

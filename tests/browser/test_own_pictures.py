@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import io
 import json
-import shutil
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -18,6 +15,7 @@ from playwright.async_api import Browser
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.decoding import read_image
 from tests.browser.conftest import serve
+from tests.browser.in_firefox import value_in_firefox
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 TOLERANCE = 4.0
@@ -76,19 +74,6 @@ def a_grainy_photo(width: int, height: int) -> bytes:
     return file.getvalue()
 
 
-async def in_firefox(url: str, expression: str) -> Any:
-    firefox = shutil.which("firefox-esr") or shutil.which("firefox")
-    if firefox is None:
-        pytest.fail("Firefox is missing: install Debian's package firefox-esr")
-    script = Path(__file__).with_name("firefox_value.mjs")
-    node = await asyncio.create_subprocess_exec(
-        "node", script, firefox, url, expression, stdout=asyncio.subprocess.PIPE
-    )
-    output, _ = await node.communicate()
-    assert node.returncode == 0
-    return json.loads(output)
-
-
 async def test_chromium_and_firefox_smooth_a_grainy_photo_as_pillow_does(chromium: Browser, harness_page: Path) -> None:
     photo, side = a_grainy_photo(1600, 1200), 96
     prepared = read_image(io.BytesIO(photo), ImageFormat(size=side, channels=3), Resizing(shortest_edge=side))
@@ -96,6 +81,6 @@ async def test_chromium_and_firefox_smooth_a_grainy_photo_as_pillow_does(chromiu
     expression = f"window.squared('/objects/photo', {json.dumps(target)})"
     async with serve(harness_page, {"photo": photo}, isolated=False) as site, await chromium.new_page() as page:
         await page.goto(url := f"{site.url}/harness.html")
-        drawn = {"chromium": await page.evaluate(expression), "firefox": await in_firefox(url, expression)}
+        drawn = {"chromium": await page.evaluate(expression), "firefox": await value_in_firefox(url, expression)}
     for browser, pixels in drawn.items():
         assert np.abs(np.reshape(pixels, prepared.shape) - prepared.astype(float)).mean() < TOLERANCE, browser
