@@ -17,10 +17,9 @@ from fedbus.agents.core.client_protocol.messages import UploadAccepted, UploadCo
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
-from tests.broker.gateway.conftest import METRICS, nats, serving, talking
-from tests.conftest import bus, wait_for
+from tests.broker.gateway.conftest import METRICS, serving, talking
+from tests.conftest import wait_for
 
-__all__ = ["bus", "nats"]
 pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]
 PARAMETERS = 86_600_000
 # Megabytes that memory may grow beside three copies of the parameters.
