@@ -23,6 +23,8 @@ FLAG = f"--host-resolver-rules=MAP {HOST} 127.0.0.1"
 """Maps ``HOST`` to loopback. Unlike localhost, it is not a secure context, so pages behave as in a school."""
 WAIT_MS = 180_000
 """Timeout of each action. Thirty pages share the cores of one machine."""
+PHONE_MS = 20_000
+"""Further time for each phone to run the frozen layers on its photos."""
 STRANGER = 1_000
 """The first number of a phone that is not in the class. Nobody trains on its photos."""
 
@@ -98,7 +100,9 @@ class School:
                 photos = await self.files(thing, WANTED_PHOTOS, number)
                 await page.get_by_label(f"Choose photos of {thing}").set_input_files(photos)
         await gather_or_cancel(shown(page.get_by_text("Done!")) for page in self.phones)
-        await shown(self.teacher.get_by_text(f"{len(self.phones)} of {len(self.phones)} phones ready"))
+        count = len(self.phones)
+        ready = self.teacher.get_by_text(f"{count} of {count} phones ready")
+        await expect(ready).to_be_visible(timeout=WAIT_MS + count * PHONE_MS)
 
     async def add_test_photos(self) -> None:
         """Add the most test photos that a lesson takes. Each is from another phone outside the class."""

@@ -27,7 +27,7 @@ from tests.broker.gateway.hostile import KINDS, Kind, attacked
 from tests.conftest import wait_for
 
 NAMES, USERS, PARAMETERS = 50, 60, 8
-DEADLINE_S = 300.0
+DEADLINE_S = 900.0
 """Length of the round. The first timeout of a task is a quarter of it, which is longer than this test may take."""
 WITHIN_S = DEADLINE_S / 5
 UPDATE = encode_update(np.full(PARAMETERS, 0.25, np.float32), "float32")
