@@ -55,7 +55,7 @@ SLOW := large or chaos or docs or upgrade
 # Runs the tests with the marks $(1). A worker keeps neighbouring tests, which share fixtures, until another has none left.
 pytest_of = $(PY) -m pytest -m "$(1)" -n $(WORKERS) --dist worksteal $(ARGS)
 
-check: setup-dev  ## Check style and types, and pass the tests that need no torch, broker, browser or other program.
+check: setup-dev  ## Check style and types, and pass the tests that need no model, broker, browser or other program.
 	@$(MAKE) --no-print-directory -j2 --output-sync=target lint light-tests
 
 test:           ## Pass lint, types and the ordinary tests, with real broker and browser; the main job is one of them.
