@@ -55,7 +55,7 @@ SLOW := large or chaos or docs or upgrade
 # Runs the tests with the marks $(1). A worker keeps neighbouring tests, which share fixtures, until another has none left.
 pytest_of = $(PY) -m pytest -m "$(1)" -n $(WORKERS) --dist worksteal $(ARGS)
 
-check: setup-dev  ## Check style and types, and pass the tests that need no model, broker, browser or other program.
+check: setup-dev  ## Check style and types, and pass the tests that need no torch, broker, browser or other program.
 	@$(MAKE) --no-print-directory -j2 --output-sync=target lint light-tests
 
 test:           ## Pass lint, types and the ordinary tests, with real broker and browser; the main job is one of them.
@@ -116,8 +116,11 @@ page-tests: setup
 pytest: setup-dev
 	@$(PY) -m pytest -m "not ($(SLOW) or full)" -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 
+# These folders train models in whole simulated runs, which takes too long for make check.
+SIMULATING := agents/tools/simulation agents/tools/experiments agents/tools/analysis/users fedbus
 light-tests: setup-dev
-	@$(PY) -m pytest -p tests.light -m "not ($(SLOW) or full)" -q -rfE -n 2 --dist worksteal tests/unit tests/property tests/replay
+	@$(PY) -m pytest -p tests.light -m "not ($(SLOW) or full)" -q -rfE -n 2 --dist worksteal \
+		tests/unit tests/property tests/replay $(addprefix --ignore=tests/unit/,$(SIMULATING))
 
 bench: setup-dev  ## Measure, as ratios; prints tables and writes benchmarks/out/.
 	@$(PY) -m benchmarks $(ARGS)

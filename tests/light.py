@@ -1,4 +1,4 @@
-"""Run only the tests that neither run a model nor start a program: the pytest plugin of ``make check``.
+"""Run only the tests that need neither torch nor another program: the pytest plugin of ``make check``.
 
 A test is skipped at the moment when it imports a heavy package or starts a program, such as a broker or a browser. So
 no test needs a mark, and the selection follows the code.
@@ -14,8 +14,8 @@ from types import ModuleType
 
 import pytest
 
-HEAVY = frozenset({"mlflow", "onnxruntime", "peft", "playwright", "tensorboard", "torch", "transformers", "wandb"})
-"""Packages that run models, drive a browser, or take seconds to import."""
+HEAVY = frozenset({"mlflow", "peft", "playwright", "tensorboard", "torch", "transformers", "wandb"})
+"""Packages that take seconds to import, or that drive a browser."""
 _test_is_running = False
 
 
