@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import gc
+import logging
 import os
 import sys
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import TypeVar, overload
 from uuid import uuid4
@@ -123,6 +124,14 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for disturbance, *others in rows:
         terminalreporter.write_line("  ".join((f"{disturbance:{width}}", *others)))
     terminalreporter.write_line(f"{len(rows)} disturbances survived")
+
+
+@pytest.fixture(autouse=True)
+def _restore_log_level() -> Iterator[None]:
+    """Undo the level of logs that a command has set in this process. Later tests would see more records."""
+    level = logging.root.level
+    yield
+    logging.root.setLevel(level)
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")

@@ -104,7 +104,7 @@ def test_limits_and_passwords_are_checked_before_anything_is_written(
             unpack_here(path, tmp_path / "out")
     with monkeypatch.context() as patched:
         patched.setattr(archives, "MAX_BYTES", 39_999)
-        with pytest.raises(ArchiveError, match=r"has 0\.0 MB when unpacked"):
+        with pytest.raises(ArchiveError, match=r"has 40\.0 kB when unpacked"):
             unpack_here(path, tmp_path / "out")
     unpack(path, tmp_path / "small")
     monkeypatch.setattr(archives, "HARMLESS_BYTES", 1_000)

@@ -165,6 +165,7 @@ def test_a_sweep_prints_each_notice_once(own: Path, tmp_path: Path) -> None:
 
 
 def test_a_program_logs_the_notice(own: Path, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("WARNING")
     settings: dict[str, Any] = {"data": own, "users": 2, "examples_per_user": 3, "rounds": 1, "workers": 1}
     fedbus.simulate(train=lambda parameters, _: parameters, own_data=True, **settings)
     assert caplog.messages == []
