@@ -99,7 +99,7 @@ async def test_a_tab_whose_files_an_upgrade_replaced_loads_the_new_page(
 ) -> None:
     async with system.gateway() as url, tab(context, url, "client=left") as page:
         await expect(page.locator("#start")).to_be_enabled()
-        # This card has a file of its own. If that were replaced too, the page would reload before the click.
+        # The page loads this card later. Replacing its script first would reload the page before the click.
         await expect(page.get_by_text("What leaves this device")).to_be_visible()
         replace(system.page)
         async with page.expect_event("domcontentloaded"):
