@@ -38,7 +38,7 @@ from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 T = TypeVar("T")
 SILENT_S = 5.0
-"""Seconds without any reply after which another broker is tried. This one may be cut off from the cluster."""
+"""Seconds without a reply after which another broker is tried. This one may be cut off from the cluster."""
 _FIRST_RETRY_S, _LAST_RETRY_S = 0.05, 1.0
 """Shortest and longest pause before a request is repeated, in seconds. It doubles after each attempt."""
 _DENIED = re.compile(r'permissions violation for (publish|subscription) to "([^"]+)"', re.IGNORECASE)
@@ -173,6 +173,7 @@ class BrokerConnection:
             nats.js.errors.APIError: the broker replied with an error.
         """
         delay, warned = _FIRST_RETRY_S, False
+        failing_since, losses = None, self.losses
         while True:
             if not resuming:
                 await self.connected()
@@ -202,7 +203,9 @@ class BrokerConnection:
             finally:
                 current_attempt.reset(outer)
                 self._attempts.remove(current)
-            await self._switch_if_silent()
+            if failing_since is None or losses != self.losses:
+                failing_since, losses = time.monotonic(), self.losses
+            await self._switch_if_silent(failing_since)
             await asyncio.sleep(delay)
             delay = min(_LAST_RETRY_S, 2 * delay)
 
@@ -213,12 +216,17 @@ class BrokerConnection:
         hint = "log in to the broker as a role with this permission"
         return PermissionDeniedError(f"this login may not publish on {subject}", hint=hint)
 
-    async def _switch_if_silent(self) -> None:
-        """Connect to another broker of the cluster if this one has not replied for ``SILENT_S`` seconds."""
+    async def _switch_if_silent(self, failing_since: float) -> None:
+        """Connect to another broker of the cluster if this one has not replied for ``SILENT_S`` seconds.
+
+        A broker that is cut off still replies to some requests. So it also counts as silent if the calling request
+        has failed on this connection since ``failing_since``, whatever became of other requests.
+        """
         now = time.monotonic()
         if self._silent_since is None:
             self._silent_since = now
-        elif now - self._silent_since > SILENT_S and len(self.nc.servers) > 1 and self.nc.is_connected:
+        since = min(self._silent_since, failing_since)
+        if now - since > SILENT_S and len(self.nc.servers) > 1 and self.nc.is_connected:
             log.warning("this broker does not reply; trying another one")
             self._silent_since = None
             await self.nc.force_reconnect()

@@ -202,6 +202,29 @@ async def test_a_token_whose_end_a_follower_has_not_heard_of_lets_nobody_in(torn
         assert [found.revoked is not None for found in await reading] == [True]
 
 
+@pytest.mark.chaos
+@pytest.mark.asyncio(loop_scope="session")  # the loop of the proxies in ``torn``
+@pytest.mark.timeout(120)
+async def test_a_bus_leaves_a_broker_that_is_cut_off_although_it_answers_other_requests(
+    torn: Torn, unique_run: str
+) -> None:
+    async with Bus.connect(torn.cluster.settings_for(), name="test", wait_s=20) as bus:
+        url = bus.connection.nc.connected_url.geturl()
+        torn.cut_off(next(name for name, broker in torn.brokers.items() if broker.url == url))
+        publishing = asyncio.create_task(bus.publish(RoundStarted(run=unique_run, round=1)))
+
+        async def ping_until_published() -> bool:
+            await bus.connection.wait_until_processed()
+            return publishing.done()
+
+        try:
+            await wait_for(ping_until_published, within_s=60)
+        finally:
+            torn.heal()
+            await publishing
+        assert bus.connection.nc.connected_url.geturl() != url
+
+
 async def fetch_some(consumer: PullConsumer) -> list[EventDelivery]:
     """Return the next deliveries, at least one."""
     return await wait_for(lambda: consumer.fetch(10, timeout_s=2), within_s=30)
