@@ -19,14 +19,19 @@ import pytest
 import pytest_asyncio
 
 import fedbus.agents.core.schemas.events  # noqa: F401 - declares the events that all tests use
+from fedbus.agents.gateway import data_jobs
 from fedbus.artifacts.engines import why_no_training_build
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
+from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import Recording, load_recording
 from tests.matrix import mark_further_cases
 
 # Several test processes share the CPUs. OpenMP threads that wait by spinning would slow down all of them.
 os.environ["OMP_NUM_THREADS"] = "1"
+
+# A preparation of data uses only idle processor time, and the other tests leave none.
+data_jobs.NICENESS = 0
 
 # The tests' servers listen on loopback, which a proxy from the developer's environment cannot reach.
 os.environ["no_proxy"] = ",".join(
@@ -96,7 +101,7 @@ def pytest_collection() -> None:
 def pytest_collection_finish() -> None:
     gc.freeze()
     # Exports and simulations create objects so fast that Python's default of 700 has it search for garbage constantly.
-    gc.set_threshold(20_000)
+    gc.set_threshold(THRESHOLD)
     gc.enable()
     if "torch" in sys.modules:
         import tests.quiet_torch  # noqa: F401

@@ -31,6 +31,8 @@ MAX_LINE = 1 << 20
 """Maximum bytes of one report of the process."""
 PREPARE, LABEL = "fedbus.agents.gateway.data_worker", "fedbus.agents.tools.cli.label_upload"
 """Programs that prepare data and label held-out photos. The second is in a package that the gateway cannot import."""
+NICENESS = 10
+"""How far their priority is below that of the gateway. Gateway and clients have deadlines, and go first."""
 _SECRETS = ("FEDBUS_", "NATS_", "OPENAI_", "OTEL_")
 """Prefixes of variables that ``PREPARE`` does not get. It reads files from outside, and needs no login."""
 _FOR_LABELS = ("FEDBUS_LABELLER_", "FEDBUS_LABELS_", "OPENAI_")
@@ -168,7 +170,8 @@ async def _run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> No
         if job.is_stopped:
             # That happened while the process was being created.
             return
-        with contextlib.suppress(ConnectionError):
+        with contextlib.suppress(ConnectionError, ProcessLookupError):
+            os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
             process.stdin.write(job.request.model_dump_json().encode() + b"\n")
             await process.stdin.drain()
         async for line in process.stdout:

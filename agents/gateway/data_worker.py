@@ -40,6 +40,7 @@ from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.suggested_build import build_command
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.garbage import collect_rarely
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import labels_in
 from fedbus.data.errors import PreparationError, QuestionError
@@ -55,8 +56,6 @@ UNPACKED = "unpacked"
 """Folder of the files of a ZIP archive, until all of them are unpacked."""
 REPORT_S = 0.2
 """Seconds between two reports of progress, so that the gateway does not read thousands of them."""
-NICENESS = 10
-"""Priority below that of the gateway and of clients on the same machine, which have deadlines."""
 MODEL_OPTION, LABELLER_OPTION = "model", "labeller"
 """Options of the dashboard for photos. The others are fields of ``SourceOptions``."""
 TRUTH = "truth"
@@ -68,7 +67,7 @@ _HUB_NAME = re.compile(r"\w[\w.-]*(/\w[\w.-]*)?")
 
 def serve(work: Callable[[Request, Callable[[Report], None]], None]) -> None:
     """Do the work for the request on the standard input, and report its progress and its errors."""
-    os.nice(NICENESS)
+    collect_rarely()
     # Libraries may print. Only reports may reach the gateway.
     reports = os.fdopen(os.dup(1), "w", encoding="utf-8")
     os.dup2(2, 1)

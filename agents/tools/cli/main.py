@@ -11,6 +11,7 @@ import typer
 from fedbus.agents.tools.cli.command_groups import lazy
 from fedbus.agents.tools.cli.console import errors, escape_unprintable, print_notice
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.garbage import collect_rarely
 
 COMMANDS = {
     "Run": {
@@ -140,6 +141,7 @@ def main() -> None:
     Errors that an operator can correct are printed as one line: wrong usage, invalid settings, unusable files, and
     each ``FedbusError``. Others keep their traceback.
     """
+    collect_rarely()
     escape_unprintable()
     try:
         _check_variables()
