@@ -263,6 +263,8 @@ async def test_wandb_works_without_a_key_and_keeps_one_folder(
     for name in ("WANDB_API_KEY", "WANDB_MODE"):
         monkeypatch.delenv(name, raising=False)
     await export_twice(bus, events, "wandb", tmp_path)
+    # A process of wandb completes the file after the run has closed. A program waits for it when it exits.
+    pytest.importorskip("wandb").teardown()
     (file,) = tmp_path.glob(f"wandb/offline-run-*/run-{unique_run}.wandb")
     found = [records.Record.FromString(content) for content in log_records(file.read_bytes())]
     steps = [{"".join(item.nested_key) or item.key: item.value_json for item in step.history.item} for step in found]
