@@ -61,7 +61,7 @@ check: setup-dev  ## Check style and types, and pass the tests that need no torc
 test:           ## Pass lint, types and the ordinary tests, with real broker and browser; the main job is one of them.
 	@sh .ci/needs.sh test
 	@$(MAKE) --no-print-directory setup-dev
-	@$(MAKE) --no-print-directory -j2 --output-sync=target lint page-tests
+	@$(MAKE) --no-print-directory -j2 --output-sync=target lint page-tests $(VENV)/compiled
 	@$(MAKE) --no-print-directory pytest
 
 test-slow: setup-dev  ## Pass the slow tests of CI: large, chaos, docs and upgrade.
@@ -168,6 +168,11 @@ $(VENV)/installed: pyproject.toml constraints.txt .ci/requirements.py | $(VENV)/
 $(VENV)/installed-dev: $(VENV)/installed
 	@echo "Installing test tools and torch into $(VENV); that takes some minutes ..."
 	$(call install,arrow dev docs export mlflow otel parquet tensorboard wandb)
+	@touch $@
+
+# Python compiles modules at their first import. Each worker of pytest would do that at the same time.
+$(VENV)/compiled: $(VENV)/installed-dev
+	@$(PY) -m pytest --collect-only -qq >$@.txt || { cat $@.txt; exit 1; }
 	@touch $@
 
 $(VENV)/installed-fuzz: $(VENV)/installed-dev

@@ -57,6 +57,8 @@ FLAGS = [
     "--disable-sync",
     "--no-first-run",
     "--disable-quic",
+    # By default, each tab optimizes so much of onnxruntime that compiling takes as long as a short test's training.
+    "--js-flags=--wasm-tiering-budget=500000000",
 ]
 GPU_FLAGS = [
     "--enable-unsafe-webgpu",

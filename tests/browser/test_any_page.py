@@ -87,6 +87,7 @@ async def test_a_visitor_teaches_a_model(school: School, chromium: Browser, isol
 
 
 @pytest.mark.docs
+@pytest.mark.full
 async def test_the_cnn_is_built_as_its_file_says_and_learns(
     school: School, chromium: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -89,14 +89,25 @@ def natively(case: Case) -> Iterator[tuple[str, list[int], NDArray[np.float32]]]
 
 
 @pytest.mark.large
+@pytest.mark.parametrize("slow", [set(), {("image-classification", "ort-webgpu")}], ids=["all", "quick"])
+@pytest.mark.in_ci("quick")
 async def test_every_engine_does_what_torch_does(
-    cases: dict[str, Case], chromium_with_gpu: Browser, harness_page: Path, capsys: pytest.CaptureFixture[str]
+    cases: dict[str, Case],
+    chromium_with_gpu: Browser,
+    harness_page: Path,
+    capsys: pytest.CaptureFixture[str],
+    slow: set[tuple[str, str]],
 ) -> None:
+    """An emulated GPU compiles the shaders of a ViT for a minute, so CI leaves out this pair."""
     expected = {kind: by_torch(case) for kind, case in cases.items()}
     assert all(np.linalg.norm(update) > 0 for _, update in expected.values())
     results = [(kind, *result) for kind, case in cases.items() for result in natively(case)]
     for name, files in IN_CHROMIUM.items():
-        tasks = {kind: case.recorded for kind, case in cases.items() if files in load_manifest(case.artifacts).offered}
+        tasks = {
+            kind: case.recorded
+            for kind, case in cases.items()
+            if files in load_manifest(case.artifacts).offered and (kind, name) not in slow
+        }
         answers = await harness(chromium_with_gpu, harness_page, *tasks.values(), engine=name)
         for kind, answer in zip(tasks, answers, strict=True):
             results.append((kind, f"{name}, Chromium", answer["metrics"]["predictions"], delta_of(answer)))
@@ -130,24 +141,25 @@ async def test_with_webgpu_only_shape_computations_run_on_the_cpu(
 
 @pytest.mark.large
 @pytest.mark.parametrize("stored", ["float16", "int8"])
-@pytest.mark.in_ci("int8")
+@pytest.mark.parametrize("engine", ["ort-wasm", "ort-webgpu"])
+@pytest.mark.in_ci("ort-wasm-int8")
 async def test_a_reduced_backbone_gives_the_same_update_on_every_engine(
-    chromium_with_gpu: Browser, harness_page: Path, tmp_path: Path, stored: ReducedAs
+    chromium_with_gpu: Browser, harness_page: Path, tmp_path: Path, stored: ReducedAs, engine: str
 ) -> None:
     options = BuildOptions("head", engines=(STEP,), backbone_dtype=stored)
     build_artifacts(load_base(str(ARTIFACTS / "base")), options, tmp_path, command="tests")
     recorded = recorded_task(tmp_path, images=8)
     native, _ = run_natively(recorded, tmp_path, "onnxruntime")
     assert np.linalg.norm(native.delta) > 0
-    for engine in ("ort-wasm", "ort-webgpu"):
-        (answer,) = await harness(chromium_with_gpu, harness_page, recorded, engine=engine)
-        assert answer["metrics"]["predictions"] == list(native.metrics.predictions)
-        difference = np.linalg.norm(delta_of(answer) - native.delta) / np.linalg.norm(native.delta)
-        print(f"{stored}, {engine}: {difference:.1e}")
-        assert difference < REDUCED_TOLERANCE
-    on_cpu = await harness(chromium_with_gpu, harness_page, recorded, engine="ort-webgpu", placement=True)
-    print(f"on the CPU with ort-webgpu: {on_cpu}")
-    assert ("QuantizeLinear" in on_cpu["prefix"]) == (stored == "int8")
+    (answer,) = await harness(chromium_with_gpu, harness_page, recorded, engine=engine)
+    assert answer["metrics"]["predictions"] == list(native.metrics.predictions)
+    difference = np.linalg.norm(delta_of(answer) - native.delta) / np.linalg.norm(native.delta)
+    print(f"{stored}, {engine}: {difference:.1e}")
+    assert difference < REDUCED_TOLERANCE
+    if engine == "ort-webgpu":
+        on_cpu = await harness(chromium_with_gpu, harness_page, recorded, engine=engine, placement=True)
+        print(f"on the CPU with ort-webgpu: {on_cpu}")
+        assert ("QuantizeLinear" in on_cpu["prefix"]) == (stored == "int8")
 
 
 @pytest.mark.large
@@ -166,15 +178,17 @@ async def test_a_task_whose_graphics_card_is_lost_ends_on_the_cpu_with_the_same_
 
 
 @pytest.mark.large
-async def test_a_thousand_steps_leak_no_gpu_buffers(
-    cases: dict[str, Case], chromium_with_gpu: Browser, harness_page: Path
+@pytest.mark.parametrize("steps", [100, 1_000])
+@pytest.mark.in_ci("100")
+async def test_many_steps_leak_no_gpu_buffers(
+    cases: dict[str, Case], chromium_with_gpu: Browser, harness_page: Path, steps: int
 ) -> None:
     recorded, folder = cases["vectors"].recorded, cases["vectors"].artifacts
     examples = np.tile(recorded.examples, (2, 1))[:10]
     few, many = (
         recorded_examples(folder, examples, [0, 1] * 5, kind="vectors", **BATCHES | {"batch_size": 1, "epochs": epochs})
-        for epochs in (1, 100)
+        for epochs in (1, steps // 10)
     )
     before, after = await harness(chromium_with_gpu, harness_page, few, many, engine="ort-webgpu")
-    assert after["metrics"]["trained_images"] == 1_000
+    assert after["metrics"]["trained_images"] == steps
     assert 0 < after["buffers"] <= before["buffers"] + 5

@@ -210,19 +210,26 @@ async def test_closing_ends_running_waiting_and_later_calls(page: Page) -> None:
 
 
 @pytest.mark.large
-async def test_a_million_vectors_are_accepted_and_copied_when_the_call_begins(server: Server, page: Page) -> None:
+@pytest.mark.parametrize("count", [100_000, 1_000_000])
+@pytest.mark.in_ci("100000")
+async def test_many_vectors_are_accepted_and_copied_when_the_call_begins(
+    server: Server, page: Page, count: int
+) -> None:
     server.build("vectors", Model(nn.Sequential(nn.Linear(2, 3)), Vectors(2), ["1", "2", "3"]))
-    result = await page.evaluate("""async () => {
+    result = await page.evaluate(
+        """async count => {
       const small = await Model.load('/vectors', { classes: new Proxy(['1', '2', '3'], {}) });
       const reused = Float32Array.of(1, 2), first = small.predict([reused]);
       reused.fill(-5);
       const predictions = [await first, await small.predict([new Proxy([1, 2], {})]), await small.predict([reused])];
-      const many = Array.from({ length: 1e6 }, (_, at) => [at % 2, 1]), labels = many.map(([x]) => `${x + 1}`);
+      const many = Array.from({ length: count }, (_, at) => [at % 2, 1]), labels = many.map(([x]) => `${x + 1}`);
       const [epoch] = await small.fit(many, labels, { batchSize: 1000, learningRate: 1, validation: 0.001 });
       const vectors = [[1], [1, NaN], [1, '2'], [1, 1e39]];
       const wrong = [small.fit([[1, 2]], [1]), ...vectors.map(one => small.predict([one]))];
       return { predictions, epoch, errors: await Promise.all(wrong.map(failure)) };
-    }""")
+    }""",
+        count,
+    )
     first, same, other = result["predictions"]
     assert first == same != other
     assert result["epoch"]["validation"]["accuracy"] == 1

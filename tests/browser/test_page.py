@@ -163,6 +163,7 @@ async def test_a_tab_trains_although_each_of_its_files_was_lost_once(system: Sys
         pytest.param(6, id="a minute", marks=[pytest.mark.large, pytest.mark.timeout(240)]),
     ],
 )
+@pytest.mark.in_ci("a few seconds")
 async def test_a_tab_that_loses_the_gateway_in_an_upload_goes_on_at_its_offset(
     system: System, context: BrowserContext, tries: int
 ) -> None:

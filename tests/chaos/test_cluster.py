@@ -129,6 +129,7 @@ async def everything(both: Doubled) -> None:
 
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
+@pytest.mark.full
 async def test_a_leader_that_dies_changes_nothing(
     undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:

@@ -82,6 +82,7 @@ async def start_proxy(shell: Shell, name: str, block: str, port: int) -> None:
 
 
 @pytest.mark.parametrize("name", PROXIES)
+@pytest.mark.in_ci("caddy")
 async def test_a_proxy_of_the_page_forwards_a_round_its_events_and_an_upload(shell: Shell, name: str) -> None:
     gateway, token = await start_gateway(shell)
     request = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=localhost -addext"

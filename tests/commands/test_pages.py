@@ -35,11 +35,11 @@ FINISHED = "a finished run, here `shop`"
 EXAMPLE = "docs/examples/logistic_regression.md"
 """A page with a test of its own, which also checks the result."""
 FULL_SIZE = {
-    *(f"docs/{name}.md" for name in ("privacy", "strategies")),
-    *(f"docs/guides/{name}.md" for name in ("compare", "lab", "lesson", "simulate")),
+    *(f"docs/{name}.md" for name in ("data", "methods", "models", "privacy", "strategies")),
+    *(f"docs/guides/{name}.md" for name in ("compare", "edge_site", "lab", "lesson", "runs", "simulate", "what_if")),
     *(f"docs/examples/{name}.md" for name in ("photos", "rare_class", "slow_devices", "spam_filter", "text")),
 }
-"""Pages that compute their published results for minutes. Other tests run the same commands with less data."""
+"""Pages that take half a minute or more. Other tests run the same commands with less data."""
 
 
 def _module() -> ModuleType:
@@ -97,6 +97,7 @@ def test_a_page_works_as_printed(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.docs
 @pytest.mark.timeout(400)
+@pytest.mark.full
 def test_the_example_trains_a_user_defined_model(tmp_path: Path) -> None:
     with reader(tmp_path) as page_reader:
         page_reader.read((ROOT / EXAMPLE).read_text())

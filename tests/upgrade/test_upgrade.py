@@ -58,7 +58,7 @@ def server() -> Iterator[LabelServer]:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("commit", [commit if commit == "819cc67" else case(commit) for commit in COMMITS[:-1]])
+@pytest.mark.parametrize("commit", [*map(case, COMMITS[:-1])])
 async def test_the_current_version_continues_the_runs_of_a_released_one(
     commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

@@ -186,7 +186,7 @@ def test_damaged_files_and_other_models_are_rejected_with_a_reason(adapted: Trai
         pytest.param("ConvNext", "lora:4", marks=pytest.mark.large),
     ],
 )
-@pytest.mark.in_ci("ResNet-head", "ConvNext-lora:4")
+@pytest.mark.in_ci("ResNet-head")
 def test_from_pretrained_finds_all_weights_of_any_classifier(name: str, mode: str, tmp_path: Path) -> None:
     base = hugging_face(name, tmp_path / "base")
     manifest = build_artifacts(base, BuildOptions(mode, engines=(STEP,)), tmp_path / "built", command="test")

@@ -34,6 +34,7 @@ def built(model: Model, mode: str, folder: Path, *more: str) -> ArtifactManifest
         *(pytest.param(name, marks=pytest.mark.large) for name in ("convolutions", "wide convolutions", "attention")),
     ],
 )
+@pytest.mark.in_ci("logistic regression", "attention")
 def test_models_of_many_operators_train_as_in_torch(name: str, tmp_path: Path) -> None:
     torch.manual_seed(0)
     build = built(MODULES[name](), "full", tmp_path, STEP_HALF).build
@@ -47,6 +48,7 @@ def test_models_of_many_operators_train_as_in_torch(name: str, tmp_path: Path) -
 
 @pytest.mark.large
 @pytest.mark.parametrize("name", ["LSTM", "GRU"])
+@pytest.mark.in_ci("GRU")
 def test_recurrent_models_train_as_in_torch(name: str, tmp_path: Path) -> None:
     assert (built(MODULES[name](), "full", tmp_path).build.max_update_error or 1) < EXACT
 
@@ -62,7 +64,7 @@ def test_recurrent_models_train_as_in_torch(name: str, tmp_path: Path) -> None:
         if (name, mode) != ("Llama", "*.bias")
     ],
 )
-@pytest.mark.in_ci("ViT-lora:2", "MobileNetV1-last-1", "Llama-head")
+@pytest.mark.in_ci("ViT-lora:2", "MobileNetV1-last-1")
 # All layers of MobileNet V2 take minutes while other tests use the cores.
 @pytest.mark.timeout(900)
 def test_models_of_hugging_face_train_as_in_torch(name: str, mode: str, tmp_path: Path) -> None:

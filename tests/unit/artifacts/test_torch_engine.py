@@ -101,7 +101,9 @@ def artifacts_in(folder: Path) -> Artifacts:
 
 FURTHER = {
     "logistic regression",
+    "convolutions",
     "wide convolutions",
+    "attention",
     "LSTM",
     "GRU",
     "ConvNext",
