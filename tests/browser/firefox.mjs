@@ -22,7 +22,14 @@ for (const [index, view] of views.entries()) {
   if (index === views.length - 1) {
     // A locator waits until the button is enabled, which it is not while the page loads its code for training.
     await page.locator('#start').click();
-    await page.waitForFunction('document.querySelector("#client dd")?.textContent >= 3', { timeout: 120_000 });
+    try {
+      await page.waitForFunction('document.querySelector("#client dd")?.textContent >= 3', { timeout: 120_000 });
+    } catch (error) {
+      const frame = 'new Promise(end => { requestAnimationFrame(() => end(true)); setTimeout(end, 5000, false); })';
+      console.error({ thrown, drawsFrames: await page.evaluate(frame) });
+      console.error(await page.evaluate('`${document.visibilityState} page: ${document.body.innerText}`'));
+      throw error;
+    }
   }
   await page.screenshot({ path: join(folder, `firefox-${index}.png`) });
   const heading = await page.$eval('h1', (element) => element.textContent);
