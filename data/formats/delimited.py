@@ -39,6 +39,8 @@ LABELLED = re.compile(r"(?P<label>[A-Za-z][\w-]*[:_]\w+|[a-z]+|[-+]?\d+) +(?P<te
 """A line such as `DESC:manner How …`, `spam Win …` or `1 Good …`. Speakers have a capital or end with a colon."""
 _REGULAR = 0.8
 """Smallest share of lines with the same number of cells in a text that may be a table."""
+_JOINED_SEPARATORS = 6
+"""Fewest separators in lines that count as joined rows. A short text can have one comma in each line by chance."""
 _PEEKED = 50_000
 """Characters in which numbers and labels are looked for."""
 Verdict = Literal["table", "unclear", "text"]
@@ -58,11 +60,11 @@ def read_delimited(source: str, text: str) -> Table:
         # An empty line keeps the numbers of the rows.
         text = f"\n{text[named.end() :]}"
     dialect = _Dialect(named[1]) if named else _find_dialect(text)
-    if '"' in text:
-        dialect = _check_quotes(source, text, dialect)
+    dialect, doubts = _check_quotes(source, text, dialect) if '"' in text else (dialect, ())
     layout = find_layout(_sample(text, dialect))
     if layout is None:
         raise incomplete_table(source)
+    layout = replace(layout, notes=(*layout.notes, *doubts))
     if named:
         layout = replace(layout, notes=(f"row 1 names the separator {named[1]!r}", *layout.notes))
     body, width = _after_rows(text, dialect, layout.first), len(layout.names)
@@ -99,31 +101,44 @@ def _parse(text: str, dialect: _Dialect, width: int) -> list[NDArray[Any]] | Non
     return [frame[column].to_numpy(object) for column in range(width)]
 
 
-def _check_quotes(source: str, text: str, dialect: _Dialect) -> _Dialect:
-    """Return the dialect, without quotes if tabs separate the cells and quotes are ordinary characters.
+def _check_quotes(source: str, text: str, dialect: _Dialect) -> tuple[_Dialect, tuple[str, ...]]:
+    """Return the dialect, and a warning on the first pair of quotes that seems to join rows.
 
+    The dialect has no quotes if tabs separate the cells and quotes are ordinary characters.
     Raises TableError for a quote that is not closed, because it would join all rows up to the next quote.
     """
     reader = _rows_in(text, dialect, strict=True)
     number, line = 0, 0
+    doubts: tuple[str, ...] = ()
     while True:
         number, line = number + 1, reader.line_num
         try:
-            next(reader)
+            row = next(reader)
         except StopIteration:
-            return dialect
+            return dialect, doubts
         except csv.Error as error:
             # A quote that closes within its line is harmless: `"5" pipe"`.
             if reader.line_num == line + 1 and "unexpected end" not in str(error):
                 continue
         else:
+            if reader.line_num > line + 1 and not doubts and _joins_rows(row, dialect.separator):
+                doubts = (
+                    f"warning: lines {line + 1} to {reader.line_num} look like rows, but two quotes join them into "
+                    'one; if they are rows, delete the quote (") in the first and in the last line',
+                )
             continue
         if dialect.separator == "\t":
-            return _Dialect("\t", quoted=False)
+            return _Dialect("\t", quoted=False), ()
         raise TableError(
             f"{source}, row {number}: a cell begins with a quote that is not closed",
             hint='delete the quote ("), or add one at the end of the cell',
         )
+
+
+def _joins_rows(row: list[str], separator: str) -> bool:
+    """Return whether each line of a row has as many separators as a whole row."""
+    counts = [line.count(separator) for line in separator.join(row).split("\n") if line]
+    return sum(counts) >= _JOINED_SEPARATORS and {*counts} == {len(row) - 1}
 
 
 def _check_widths(source: str, text: str, dialect: _Dialect, width: int) -> int:

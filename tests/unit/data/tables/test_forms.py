@@ -171,6 +171,19 @@ def test_a_malformed_file_is_rejected_with_a_reason(content: str | bytes, reason
     assert len(caught.value.message) < 300
 
 
+@pytest.mark.parametrize("separator", ",;\t")
+def test_two_stray_quotes_that_join_rows_get_a_warning(separator: str, tmp_path: Path) -> None:
+    rows = 'age,clinic,label\n30,A,ill\n31,"B,ill\n32,A,well\n33,B",ill\n34,A,well\n'
+    table = read(rows.replace(",", separator), tmp_path / "a.csv")
+    assert len(table) == 3
+    assert "warning: lines 3 to 5 look like rows" in table.notes[-1]
+
+
+def test_texts_of_several_lines_get_no_warning(tmp_path: Path) -> None:
+    rows = 'label,text\nham,"Hello\nBye, Ada"\nspam,"Win, win, win\ncars, boats, gold\nnow, today"\nham,Ok\n'
+    assert read(rows, tmp_path / "a.csv").notes == ()
+
+
 def test_quotes_are_ordinary_signs_where_tabs_separate_texts(tmp_path: Path) -> None:
     rows = 'ham\t"Where are you?\nspam\tWin 5" screens\nham\tOk\n'
     assert read(rows, tmp_path / "a.tsv").texts("column 2", "") == ['"Where are you?', 'Win 5" screens', "Ok"]
