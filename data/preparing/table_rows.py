@@ -206,17 +206,19 @@ class _Rows:
             return
         names = [column.name for column, at in positions_of(columns) for _ in range(at.start, at.stop)]
         reasons = {row: f"no value in column {names[missing[row].argmax()]}" for row in incomplete}
+        # The schema of another table decides the columns and their means, so this table's options cannot help.
+        where = "" if known else ", when you prepare the table that the schema comes from"
         if len(reasons) == len(table):
             raise TableError(
                 f"every row of {table.source} lacks a value; {table.row(0)}: {reasons[0]}",
-                hint="add --gaps fill, or leave columns out: --without NAME, once for each",
+                hint=f"add --gaps fill, or leave columns out: --without NAME, once for each{where}",
             )
         lost = f"skipped {count_of(len(reasons), 'row')} with a gap"
         of_class = _greatest_loss("class", self.labels.tolist(), reasons, 0.5) if self.labels.dtype == object else ""
         if of_class or len(reasons) > _MANY_SKIPPED * len(table):
             of_user = _greatest_loss("user", users_of(table, user), reasons, 0) if user in table.columns else ""
             lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{of_class}{of_user}"
-        self.note(f"{lost}; --gaps fill keeps them, with the mean of the column")
+        self.note(f"{lost}; --gaps fill keeps them, with the mean of the column{where}")
         self.values = self.values[self.skip(reasons)]
 
     def examples(self, schema: TableSchema, parts: Iterable[list[int]]) -> list[Examples]:

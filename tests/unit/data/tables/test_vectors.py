@@ -11,6 +11,9 @@ import pytest
 
 from fedbus.data.errors import PreparationError, TableError
 from fedbus.data.examples import Examples, standardise, write_examples
+from fedbus.data.formats.table_files import read_table
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.table_rows import vectors_like
 from fedbus.data.tables.schema import CategoryColumn, DateColumn, NumberColumn, YesNoColumn
 from tests.unit.data.tables.prepared import prepared
 
@@ -125,6 +128,19 @@ def test_pixels_are_kept_together(name: str, tmp_path: Path) -> None:
     assert users.scaling is not None
     assert len(set(users.scaling.mean)) == len(set(users.scaling.deviation)) == 1
     assert np.allclose(users.scaling.mean[0], pixels.mean())
+
+
+def test_with_the_schema_of_another_table_the_hint_on_gaps_names_that_table(tmp_path: Path) -> None:
+    (tmp_path / "site.csv").write_text(PEOPLE.replace("1.75", ""))
+    site, notes = read_table(tmp_path / "site.csv"), []
+
+    def kept(**options: Any) -> int:
+        schema = prepared(PEOPLE, tmp_path, **options).users.table
+        return len(vectors_like(site, schema, SourceOptions(gaps="fill"), skip_unknown=False, note=notes.append).values)
+
+    assert kept() == 2
+    assert notes[-1].endswith("when you prepare the table that the schema comes from")
+    assert kept(gaps="fill") == 3
 
 
 def test_rows_with_a_gap_are_skipped_and_listed_or_filled(tmp_path: Path) -> None:
