@@ -9,7 +9,7 @@ PAGE := browser_client
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 # Some machines forbid Python to keep compiled modules, and tests start hundreds of processes.
 export PYTHONDONTWRITEBYTECODE :=
-PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
+PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
 .PHONY: help setup setup-dev demo example table wheel client check test test-slow test-full test-docs test-large test-upgrade test-versions lint format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
 

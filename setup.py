@@ -33,7 +33,8 @@ at each start, so the line is short and loads no other module before such an imp
 def is_dashboard_built() -> bool:
     """Return whether the dashboard is built and no older than its sources. Source distributions lack these sources."""
     built = DASHBOARD / "index.html"
-    sources = [path for name in ("src", "plugins", "package") for path in (CLIENT / name).rglob("*") if path.is_file()]
+    folders = ("src", "kernels", "plugins", "package")
+    sources = [path for name in folders for path in (CLIENT / name).rglob("*") if path.is_file()]
     return built.is_file() and all(path.stat().st_mtime <= built.stat().st_mtime for path in sources)
 
 

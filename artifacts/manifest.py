@@ -27,6 +27,10 @@ STEP = "step"
 """The engine that runs a training step of standard ONNX operators, without onnxruntime's training build."""
 STEP_HALF = "step-half"
 """The engine `step` with files for GPUs that compute in float16. Parameters, loss and update stay float32."""
+STEP_VIT = "step-vit"
+"""The engine `step` with the frozen layers of a Vision Transformer in a file for the browser's own kernels."""
+VIT_PREFIX = "vit_prefix"
+"""The role of that file."""
 HEAD_EPOCHS = 3
 """Default number of local epochs for a model of which only a new head is trained."""
 MAX_NAME = 200

@@ -49,7 +49,7 @@ from fedbus.agents.tools.analysis.report.text import UNEVEN
 from fedbus.agents.tools.experiments.state_file import SweepState
 from fedbus.agents.tools.lesson import messages as lesson
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
-from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, TOKENIZER, ArtifactManifest
+from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, STEP_VIT, TOKENIZER, VIT_PREFIX, ArtifactManifest
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, NEXT_TOKEN, REGRESSION
 from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.tokens import Role
@@ -106,6 +106,8 @@ MODULES = {
             "REGRESSION": ("The task type of models that estimate a quantity.", REGRESSION),
             "ORT_TRAINING": ("The set of files for the training build of onnxruntime.", ORT_TRAINING),
             "STEP": ("The set of files with a whole training step in standard operators.", STEP),
+            "STEP_VIT": ("The set of files with the frozen layers of a ViT for the page's own kernels.", STEP_VIT),
+            "VIT_PREFIX": ("The role of the file with these layers.", VIT_PREFIX),
             "STEP_HALF": ("The set of files with the same step for GPUs that compute in float16.", STEP_HALF),
             "WEIGHTS_FILE": ("The file name that the graphs of a step use for their constants.", WEIGHTS_FILE),
             "TOKENIZER": ("Role of the file `tokenizer.json` of a text model.", TOKENIZER),
@@ -311,7 +313,7 @@ CHECKS = {
     # The JSON Schema of these fields does not show their form.
     "ClassScores.confusion": f"listOr({_MATRIX}, {_SPARSE_MATRIX})",
     # `used_classes` are the classes that a page has named, in a model that it has exported.
-    "Manifest.base": "optional(record({ resizing: optional(Resizing), processor: anything, "
+    "Manifest.base": "optional(record({ resizing: optional(Resizing), processor: anything, config: anything, "
     "used_classes: optional(list(text(), 2)) }))",
     "UploadEntry.options": "named(listOr(list(text()), scalar))",
     "Manifest.model": "byField({ values: VectorSpec, vocabulary: TextClassifierSpec, tokens: TextSpec }, ImageSpec)",

@@ -31,6 +31,7 @@ from fedbus.artifacts.building.step.parity_check import (
     find_weak_spots,
 )
 from fedbus.artifacts.building.step.trace import cross_entropy
+from fedbus.artifacts.building.step.vit import write_vit
 from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
 from fedbus.artifacts.building.training_files import can_train, write_training_files
 from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER
@@ -43,8 +44,10 @@ from fedbus.artifacts.manifest import (
     ORT_TRAINING,
     STEP,
     STEP_HALF,
+    STEP_VIT,
     TOKENIZER,
     TRAINABLE,
+    VIT_PREFIX,
     ArtifactManifest,
     BuildInfo,
     OptimizerFacts,
@@ -163,6 +166,8 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
             loss = prepare_loss(base.loss, parts.outputs, smoothing=options.label_smoothing, form=model.form)
         stage(f"writing the graphs of the frozen layers and of one training step{_size_note(parts)}")
         step = write_step(folder, parts, loss, options) if STEP in options.engines else None
+        if options.reduced == "int8":
+            write_vit(folder, base.about.get("config") or {}, example, parts.features)
         # Float16 is for GPUs, and onnxruntime-web runs loops on the CPU.
         if step and STEP_HALF in options.engines and not parts.has_loops:
             # A backbone that is already stored as float16 or int8 is used as it is.
@@ -309,7 +314,8 @@ def _engine_roles(files: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
     """Return the keys in `files` of the files that each engine opens. Engines with a missing file are left out."""
     step = tuple(role for role in ("prefix", "predict", "step", "weights") if role in files)
     half = tuple(f"half_{role}" if f"half_{role}" in files else role for role in step) if "half_step" in files else ()
-    engines = {ORT_TRAINING: training_roles(split="prefix_model" in files), STEP: step, STEP_HALF: half}
+    vit = (VIT_PREFIX, *(role for role in step if role != "prefix"))
+    engines = {ORT_TRAINING: training_roles(split="prefix_model" in files), STEP: step, STEP_HALF: half, STEP_VIT: vit}
     return {engine: roles for engine, roles in engines.items() if roles and files.keys() >= set(roles)}
 
 

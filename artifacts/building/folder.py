@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, WEIGHTS_FILE, ArtifactFile
+from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, VIT_PREFIX, WEIGHTS_FILE, ArtifactFile
 from fedbus.bus.process.files import NOTHING, check_output, sha256_of, try_lock, write_atomically
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
@@ -39,6 +39,7 @@ FILES = {
     "half_prefix": ("half_prefix.onnx", _ONNX),
     "half_predict": ("half_predict.onnx", _ONNX),
     "half_step": ("half_step.onnx", _ONNX),
+    VIT_PREFIX: ("vit_prefix.safetensors", _SAFETENSORS),
     "exact_prefix": ("exact_prefix.onnx", _ONNX),
     "exact_weights": ("exact_weights.safetensors", _SAFETENSORS),
     TOKENIZER: (TOKENIZER_NAME, "application/json"),

@@ -22,7 +22,7 @@ FROZEN: Final = "int8"
 """Format of the frozen layers, which makes them faster than float32, and their download a quarter as large."""
 LEARNING_RATE = 0.05
 """Default for a model that keeps its own head. With higher rates, it forgets more of what it knows."""
-_BUILD = 3
+_BUILD = 4
 """Number of this way to build. Increase it if later versions have to build such artifacts again."""
 
 

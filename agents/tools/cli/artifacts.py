@@ -20,7 +20,15 @@ from fedbus.agents.tools.cli.command_groups import AliasCommand
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, ArtifactManifest, BuildInfo, load_manifest
+from fedbus.artifacts.manifest import (
+    ORT_TRAINING,
+    STEP,
+    STEP_HALF,
+    STEP_VIT,
+    ArtifactManifest,
+    BuildInfo,
+    load_manifest,
+)
 from fedbus.artifacts.missing_packages import missing_package
 from fedbus.artifacts.model_input import assumed_pixels, form_of, quantity_of
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
@@ -43,6 +51,7 @@ _ONNXRUNTIME_BUILDS = {
     ORT_TRAINING: "training build (1.19)",
     STEP: "standard builds (native, WebAssembly, WebGPU)",
     STEP_HALF: "WebGPU in float16",
+    STEP_VIT: "WebAssembly with fedbus's kernels for the frozen layers",
 }
 """Builds of onnxruntime that can train with the artifacts, by engine."""
 

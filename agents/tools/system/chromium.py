@@ -32,10 +32,13 @@ MOST_TABS = 16
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 UNUSED_FEATURES = ("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "SpareRendererForSitePerProcess")
 """Features that start processes for each window: two hidden pages for the address bar, and a renderer in reserve."""
+WIDE_VECTORS = "--js-flags=--wasm-revectorize"
+"""Lets Chromium join pairs of WebAssembly's 128-bit instructions, on processors with AVX2. Results keep their bits."""
 FLAGS = (
     "--headless=new",
     f"--disable-features={','.join(UNUSED_FEATURES)}",
     "--disable-gpu",
+    WIDE_VECTORS,
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",

@@ -47,6 +47,7 @@ export async function choose(wanted: string, offered: readonly string[] | null, 
   const skipped = new Map<string, string[]>();
   for (const [name, maker] of known) {
     if (wanted !== '' && name !== wanted) continue;
+    if (wanted === '' && maker.isSpecialised && !offered?.includes(maker.opens)) continue;
     const obstacle =
       (await obstacleOf(maker, offered)) ?? (wanted === '' ? await maker.whyNotByDefault?.() : null) ?? null;
     if (obstacle === null)

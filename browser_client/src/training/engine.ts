@@ -56,6 +56,8 @@ export interface EngineMaker {
   readonly opens: string;
   /** The usable engine with the largest number is preferred. */
   readonly preference: number;
+  /** True if few models have files for the engine. For all others, a choice does not mention it. */
+  readonly isSpecialised?: true;
   /** Return why the engine cannot run in this browser, or null if it can. */
   whyNot(): Promise<string | null>;
   /** Return why the engine is used only on request although it can run, or null if it needs no request. */

@@ -11,7 +11,7 @@ import type { Engine } from './engine';
 import type { Batch, Shard } from './kind';
 
 /** Roles of the graph with the frozen layers, and of the file that may have its weights. */
-const GRAPH = /^(half_)?prefix(_model)?$/;
+const GRAPH = /^(half_|vit_)?prefix(_model)?$/;
 const WEIGHTS = /^(half_)?weights$/;
 /** Layers that need less memory for an example compute their result in less time than it takes to find it. */
 const MIN_BYTES = 2 ** 20;

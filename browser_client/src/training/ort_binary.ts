@@ -42,6 +42,8 @@ export async function loadBinary(env: OrtEnv, binary: string, options: EngineOpt
   });
 }
 
+export type Opener<Ort> = (ort: Ort, manifest: Manifest, files: EngineFiles, options: EngineOptions) => Promise<Engine>;
+
 /**
  * Return the methods of an engine that runs on the CPU. `runtime` loads the JavaScript of onnxruntime-web, and `binary`
  * names its large WebAssembly file, which is loaded only to measure or to open a model.
@@ -49,7 +51,7 @@ export async function loadBinary(env: OrtEnv, binary: string, options: EngineOpt
 export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
   runtime: (options: EngineOptions) => Promise<Ort>,
   binary: string,
-  open: (ort: Ort, manifest: Manifest, files: EngineFiles) => Promise<Engine>,
+  open: Opener<Ort>,
 ): Omit<EngineMaker, 'opens' | 'preference'> {
   const load = async (options: EngineOptions): Promise<Ort> => {
     const ort = await runtime(options);
@@ -61,6 +63,6 @@ export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
     label: async (options) =>
       `onnxruntime-web ${(await runtime(options)).env.versions.web ?? ''} wasm, ${threadCount(options.threads)}`,
     measure: async (options) => ({ speed: await measureGflops(await load(options), 'wasm'), cpuSpeed: null }),
-    open: async (manifest, files, options) => open(await load(options), manifest, files),
+    open: async (manifest, files, options) => open(await load(options), manifest, files, options),
   };
 }

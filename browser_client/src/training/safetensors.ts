@@ -96,11 +96,27 @@ export function readWeights(
   const header = readHeader(file, 'weights');
   const parts = tensors.map(({ name: own, shape }) => {
     const name = [own, ...otherNames(own)].find((name) => Object.hasOwn(header.entries, name)) ?? own;
-    const found = readTensor(file, name, 'F32', shape.length, header);
-    if (found.shape.join() === shape.join()) return found.data;
-    throw new CheckError(`weights: ${name} has the shape [${found.shape.join(', ')}] instead of [${shape.join(', ')}]`);
+    return tensorOfShape(file, name, 'F32', shape, header);
   });
   return new Float32Array(bytesOf(parts).buffer);
+}
+
+/**
+ * Return the bytes of all tensors without copying them, and a function that finds a tensor in them. The function throws
+ * CheckError if the tensor is missing, or has another type or shape.
+ */
+export function locateTensors(file: Uint8Array<ArrayBuffer>) {
+  const header = readHeader(file, 'weights');
+  const contents = file.subarray(header.size);
+  const offsetOf = (name: string, dtype: DataType, shape: readonly number[]): number =>
+    tensorOfShape(file, name, dtype, shape, header).byteOffset - contents.byteOffset;
+  return { contents, offsetOf };
+}
+
+function tensorOfShape(file: Uint8Array<ArrayBuffer>, name: string, dtype: DataType, shape: readonly number[], header: Header): Uint8Array {
+  const found = findTensor(file, name, dtype, shape.length, header);
+  if (found.shape.join() === shape.join()) return found.data;
+  throw new CheckError(`weights: ${name} has the shape [${found.shape.join(', ')}] instead of [${shape.join(', ')}]`);
 }
 
 /** Read the vectors of a shard. */
@@ -130,7 +146,13 @@ function readHeader(file: Uint8Array<ArrayBuffer>, what: string): Header {
 }
 
 /** Read the tensor with this name into a new buffer. */
-function readTensor(
+const readTensor: typeof findTensor = (...where) => {
+  const { shape, data } = findTensor(...where);
+  return { shape, data: data.slice() };
+};
+
+/** Return the tensor with this name without copying it. */
+function findTensor(
   file: Uint8Array<ArrayBuffer>,
   name: string,
   dtype: DataType,
@@ -140,7 +162,7 @@ function readTensor(
   if (!Object.hasOwn(entries, name)) throw new CheckError(`${what}: the tensor ${name} is missing`);
   const entry = record({ dtype: literal(dtype), shape: list(integer(0), axes, axes), data_offsets: pair(integer(0)) });
   const { shape, data_offsets } = entry(entries[name], `${what}.${name}`);
-  const data = file.slice(size + data_offsets[0], size + data_offsets[1]);
+  const data = file.subarray(size + data_offsets[0], size + data_offsets[1]);
   if (data.length !== sizeOf(shape) * BYTES[dtype]) {
     throw new CheckError(`${what}: ${data.length} bytes for ${name} of shape [${shape.join(', ')}]`);
   }

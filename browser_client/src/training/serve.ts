@@ -8,15 +8,18 @@ import { EngineChoiceError, type Engines } from './choice';
 import type { PoolOptions } from './engine_pool';
 import { TaskRunner } from './runner';
 import type { EngineSettings, TrainerCommand, TrainerEvent, TrainerSettings } from './trainer';
+import { servesAsThread } from './vit/threads';
 
 const TICK_MS = 250;
 
 /**
  * Run this worker. Under the name `ticker`, it posts a message four times a second. Browsers can slow the timers of a
- * hidden page down to one call a minute, but not those of its workers. Under any other name, it is a trainer.
+ * hidden page down to one call a minute, but not those of its workers. A further thread of an engine
+ * has its own name. Under any other name, the worker is a trainer.
  */
 export function serve(engines: Engines): void {
   if (self.name === 'ticker') return void setInterval(() => self.postMessage(null), TICK_MS);
+  if (servesAsThread()) return;
   let runner: Promise<TaskRunner> | null = null;
   self.onmessage = ({ data }: MessageEvent<TrainerCommand>) => {
     if (data.type === 'settings') runner = open(data.settings, engines);

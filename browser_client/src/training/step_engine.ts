@@ -13,9 +13,16 @@ const KEPT_ON_GPU = { new_parameters: 'gpu-buffer', new_state: 'gpu-buffer' } as
 
 type Feeds = Record<string, Ort.Tensor>;
 
+/** Frozen layers that something else than onnxruntime-web computes. */
+export interface Prefix {
+  /** Return the features of at most `forwardBatch` examples. */
+  run(inputs: Float32Array, count: number): Promise<Float32Array>;
+  release(): Promise<void>;
+}
+
 interface Sessions {
   /** Computes the features, the inputs of the trained layers, with the frozen layers. Null if there are none. */
-  readonly prefix: Ort.InferenceSession | null;
+  readonly prefix: Ort.InferenceSession | Prefix | null;
   /** Computes the model's outputs from features and parameters. */
   readonly predict: Ort.InferenceSession;
   /** Computes a training step: the loss, the new parameters and, if the optimizer has one, its new state. */
@@ -28,6 +35,7 @@ export async function openStepEngine(
   provider: 'wasm' | 'webgpu',
   manifest: Manifest,
   files: EngineFiles,
+  prefix: Prefix | null = null,
 ): Promise<Engine> {
   const spec = manifest.step;
   if (spec === null) throw new EngineError('the manifest does not describe a training step');
@@ -44,7 +52,7 @@ export async function openStepEngine(
     });
   };
   const sessions = {
-    prefix: files.has('prefix') ? await open('prefix') : null,
+    prefix: files.has('prefix') ? await open('prefix') : prefix,
     predict: await open('predict'),
     step: await open('step', provider === 'webgpu' ? { preferredOutputLocation: KEPT_ON_GPU } : {}),
   };
@@ -99,7 +107,7 @@ class StepEngine implements Engine {
     if (prefix === null) return inputs;
     const shape = inputShape(this.manifest.model);
     return runInParts(this.manifest, inputs, count, this.spec.features, (part, examples) =>
-      this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features'),
+      'inputNames' in prefix ? this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features') : prefix.run(part, examples),
     );
   }
 

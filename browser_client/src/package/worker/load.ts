@@ -81,7 +81,7 @@ export async function load(
   const job = { artifacts: manifest.name, manifest, batch: 1 };
   const own = [manifest.files[TRAINABLE]!, manifest.files[TOKENIZER] ?? []].flat();
   const open = async (): Promise<Uint8Array[]> => {
-    if (settings.engine === '' && (await pool.choose(job)).name !== 'ort-wasm') await pool.measure();
+    if (settings.engine === '' && (await pool.choose(job)).name.includes('webgpu')) await pool.measure();
     const needed = [...own, ...filesOf(manifest, (await pool.choose(job)).maker.opens).values()];
     const [contents] = await files.reporting(needed, isDownloaded ? () => undefined : onProgress, () =>
       Promise.all([Promise.all(own.map((file) => files.get(file))), pool.open(job)]),

@@ -35,6 +35,10 @@ export const REGRESSION = 'regression';
 export const ORT_TRAINING = 'ort-training';
 /** The set of files with a whole training step in standard operators. */
 export const STEP = 'step';
+/** The set of files with the frozen layers of a ViT for the page's own kernels. */
+export const STEP_VIT = 'step-vit';
+/** The role of the file with these layers. */
+export const VIT_PREFIX = 'vit_prefix';
 /** The set of files with the same step for GPUs that compute in float16. */
 export const STEP_HALF = 'step-half';
 /** The file name that the graphs of a step use for their constants. */

@@ -89,7 +89,7 @@ export const Manifest = record({
   prefix: optional(BackboneSpec),
   step: optional(StepSpec),
   memory: MemoryEstimate,
-  base: optional(record({ resizing: optional(Resizing), processor: anything, used_classes: optional(list(text(),
-    2)) })),
+  base: optional(record({ resizing: optional(Resizing), processor: anything, config: anything,
+    used_classes: optional(list(text(), 2)) })),
 });
 export type Manifest = Checked<typeof Manifest>;

@@ -1,0 +1,115 @@
+/** Reads the sizes of a Vision Transformer from its manifest, and places its weights and activations in memory. */
+import { CheckError, integer, real, record } from '../../schemas/checks';
+import type { Manifest } from '../../schemas/generated/manifest';
+import { forwardBatch, inputShape } from '../manifest';
+import { locateTensors } from '../safetensors';
+import { BLOCK, PANEL, PANEL_BLOCK, ROW_BLOCK, TILE, TIMER_BYTES } from './kernels';
+
+/** Largest number of tokens that a thread passes through a layer at a time. Their activations stay in its cache. */
+export const MAX_ROWS = 64;
+/** Bytes of a cache line. Rows are so much longer than their values, so that they use different parts of the cache. */
+const LINE = 64;
+
+const Config = record({
+  hidden_size: integer(PANEL, 2 ** 14),
+  intermediate_size: integer(1, 2 ** 16),
+  num_attention_heads: integer(1),
+  num_hidden_layers: integer(1, 256),
+  patch_size: integer(1),
+  layer_norm_eps: real,
+});
+
+export const roundedUp = (count: number, unit: number): number => Math.ceil(count / unit) * unit;
+
+/** A quantized matrix, with the addresses of its panels and its bias. */
+export interface Linear {
+  readonly outputs: number;
+  readonly blocks: number;
+  readonly panels: number;
+  readonly bias: number;
+}
+
+/** Rows of float32: the address of the first, and the bytes from one to the next. */
+export interface Rows {
+  readonly at: number;
+  readonly stride: number;
+}
+
+export type Layout = ReturnType<typeof planMemory>['layout'];
+
+function sizesOf(manifest: Manifest) {
+  const config = Config(manifest.base?.config, 'manifest.base.config');
+  const { hidden_size: width, num_attention_heads: heads, patch_size: patch } = config;
+  const [channels = 0, imageHeight = 0, imageWidth = 0] = inputShape(manifest.model);
+  const tokens = 1 + Math.floor(imageHeight / patch) * Math.floor(imageWidth / patch);
+  if (width % (PANEL * heads) !== 0 || tokens < TILE) throw new CheckError('manifest: the kernels do not fit this ViT');
+  const hidden = roundedUp(config.intermediate_size, BLOCK);
+  const { num_hidden_layers: layers, layer_norm_eps: epsilon } = config;
+  return { width, heads, hidden, layers, epsilon, tokens, patch, channels, imageHeight, imageWidth };
+}
+
+/**
+ * Return the sizes and addresses for so many threads, and the `contents` of the file that belong at `weights.at`.
+ * `artifacts/building/step/vit.py` describes the file. Throws CheckError if it does not fit the manifest.
+ */
+export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number) {
+  const sizes = sizesOf(manifest);
+  const { width, heads, hidden, tokens, patch, channels } = sizes;
+  const [images, patchValues, headBytes] = [forwardBatch(manifest), channels * patch ** 2, (4 * width) / heads];
+  let end = TIMER_BYTES;
+  const take = (bytes: number): number => {
+    const start = end;
+    end += roundedUp(bytes, LINE);
+    return start;
+  };
+
+  const { contents, offsetOf } = locateTensors(file);
+  const at = take(contents.length);
+  const floats = (name: string, ...shape: number[]): number => at + offsetOf(name, 'F32', shape);
+  const linear = (name: string, outputs: number, inputs: number): Linear => {
+    const blocks = Math.ceil(inputs / BLOCK);
+    const panels = at + offsetOf(name, 'U8', [outputs / PANEL, blocks, PANEL_BLOCK]);
+    return { outputs, blocks, panels, bias: floats(`${name}.bias`, outputs) };
+  };
+  const weights = {
+    at,
+    patches: floats('patches', width / PANEL, patchValues, PANEL),
+    positions: floats('positions', tokens, width),
+    layers: Array.from({ length: sizes.layers }, (_, layer) => ({
+      attentionNorm: floats(`${layer}.attention_norm`, 2, width),
+      qkv: linear(`${layer}.qkv`, 3 * width, width),
+      out: linear(`${layer}.out`, width, width),
+      mlpNorm: floats(`${layer}.mlp_norm`, 2, width),
+      up: linear(`${layer}.up`, hidden, width),
+      down: linear(`${layer}.down`, width, hidden),
+    })),
+    norm: floats('norm', 2, width),
+  };
+
+  // Kernels read whole blocks and write whole tiles. The values after the end of a row stay zero.
+  const rows = (values: number): Rows => {
+    const stride = 4 * roundedUp(values, BLOCK) + LINE;
+    return { at: take((images * tokens + TILE) * stride), stride };
+  };
+  const shared = {
+    pixels: take(4 * images * channels * sizes.imageHeight * sizes.imageWidth),
+    tokens: rows(width),
+    qkv: rows(3 * width),
+    attended: rows(width),
+    features: take(4 * images * width),
+  };
+  const scratch = Array.from({ length: threads }, () => ({
+    patches: take(4 * MAX_ROWS * patchValues),
+    normalized: take(4 * roundedUp(width, BLOCK)),
+    quantized: take(MAX_ROWS * Math.ceil(width / BLOCK) * ROW_BLOCK),
+    hiddenBlock: take(4 * MAX_ROWS * BLOCK),
+    hidden: take(MAX_ROWS * (hidden / BLOCK) * ROW_BLOCK),
+    keys: take(roundedUp(tokens, PANEL) * headBytes),
+    values: take(tokens * headBytes),
+    scores: take(4 * MAX_ROWS * roundedUp(tokens, PANEL)),
+    factors: take(4 * MAX_ROWS),
+    mixed: take(MAX_ROWS * headBytes),
+  }));
+  const counters = take(LINE);
+  return { layout: { sizes, weights, shared, scratch, counters, bytes: end }, contents };
+}

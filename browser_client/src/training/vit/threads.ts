@@ -1,0 +1,104 @@
+/**
+ * Runs the encoder of a Vision Transformer on several threads, which share one copy of its weights.
+ *
+ * Each thread takes the next part of the work when it is free, so a slow core does less.
+ */
+import type { Manifest } from '../../schemas/generated/manifest';
+import { EngineError } from '../engine';
+import type { Prefix } from '../step_engine';
+import { Encoder, type Stage } from './encoder';
+import { loadKernels, newMemory, type Products, ProductTimer } from './kernels';
+import { type Layout, planMemory } from './layout';
+
+/** The name of the further threads. They run the script of the worker that opens the model. */
+const NAME = 'vit';
+/** Milliseconds after which threads that make no progress count as lost. A part takes hundredths of a second. */
+const STALL_MS = 60_000;
+
+/** Indices of the shared counters: the parts of a pass that threads have taken, and those that are done. */
+const [TAKEN, DONE] = [0, 1];
+
+interface Setup {
+  readonly layout: Layout;
+  readonly memory: WebAssembly.Memory;
+  readonly thread: number;
+}
+
+interface Pass {
+  readonly images: number;
+  readonly products: Products;
+}
+
+/** Take parts of the stages until none is left. */
+function work(stages: Iterable<Stage>, counters: Int32Array): void {
+  let [first, part] = [0, Atomics.add(counters, TAKEN, 1)];
+  for (const { parts, run } of stages) {
+    for (; part < first + parts; part = Atomics.add(counters, TAKEN, 1)) {
+      for (let done; (done = Atomics.load(counters, DONE)) < first; ) {
+        const hasWaited = Atomics.wait(counters, DONE, done, STALL_MS) === 'timed-out';
+        if (hasWaited && Atomics.load(counters, DONE) === done) throw new EngineError('a thread has stopped');
+      }
+      try {
+        run(part - first);
+      } finally {
+        // The other threads must not wait for a part that has failed.
+        if (Atomics.add(counters, DONE, 1) + 1 === first + parts) Atomics.notify(counters, DONE);
+      }
+    }
+    first += parts;
+  }
+}
+
+/** Send a message to a thread, and wait for its answer. */
+function ask(worker: Worker, message: Setup | Pass): Promise<void> {
+  return new Promise((resolve, reject) => {
+    worker.onmessage = () => resolve();
+    worker.onerror = (event) => {
+      event.preventDefault();
+      reject(new EngineError(`a thread failed: ${event.message || 'it did not load'}`));
+    };
+    worker.postMessage(message);
+  });
+}
+
+/** Make this worker a further thread if it was started as one, and return whether it was. */
+export function servesAsThread(): boolean {
+  if (self.name !== NAME) return false;
+  self.onmessage = async ({ data: { layout, memory, thread } }: MessageEvent<Setup>) => {
+    const [kernels, counters] = [await loadKernels(memory), new Int32Array(memory.buffer, layout.counters, 2)];
+    self.onmessage = ({ data: { images, products } }: MessageEvent<Pass>) => {
+      work(new Encoder(layout, memory, kernels, products, thread).stages(images), counters);
+      self.postMessage(null);
+    };
+    self.postMessage(null);
+  };
+  return true;
+}
+
+/** Open the frozen layers in `file`. With several threads, the script of this worker must call `servesAsThread`. */
+export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number): Promise<Prefix> {
+  const { layout, contents } = planMemory(manifest, file, threads);
+  const memory = newMemory(layout.bytes);
+  new Uint8Array(memory.buffer).set(contents, layout.weights.at);
+  const [kernels, counters] = [await loadKernels(memory), new Int32Array(memory.buffer, layout.counters, 2)];
+  const timer = new ProductTimer(kernels);
+  // A thread joins when it has loaded. If it never does, the others do its work.
+  const ready: Worker[] = [];
+  const workers = Array.from({ length: threads - 1 }, (_, at) => {
+    const worker = new Worker(self.location.href, { type: 'module', name: NAME });
+    ask(worker, { layout, memory, thread: 1 + at }).then(() => ready.push(worker), console.warn);
+    return worker;
+  });
+  return {
+    async run(pixels, images) {
+      new Float32Array(memory.buffer, layout.shared.pixels).set(pixels);
+      counters.fill(0);
+      const products = timer.fastest();
+      const others = Promise.all(ready.map((worker) => ask(worker, { images, products })));
+      work(new Encoder(layout, memory, kernels, products, 0).stages(images), counters);
+      await others;
+      return new Float32Array(memory.buffer, layout.shared.features, images * layout.sizes.width).slice();
+    },
+    release: async () => workers.forEach((worker) => worker.terminate()),
+  };
+}
