@@ -22,6 +22,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.files import replacing
+from fedbus.bus.recording.gzip_lines import GzipLines
 from fedbus.bus.schemas.envelope import TYPE_PREFIX, Stored
 from fedbus.bus.schemas.payload import payload_of
 from fedbus.bus.schemas.subjects import event_subject
@@ -194,8 +195,8 @@ def lines_before_objects(run: str, include: Include, events: Sequence[Stored], o
 def object_line(ref: Ref, data: bytes) -> bytes:
     """Return the line of one object."""
     ref = ref.alone if isinstance(ref, RefWithin) else ref
-    line = {"ref": ref.model_dump(), "base64": base64.b64encode(data).decode()}
-    return json.dumps(line, separators=(",", ":")).encode() + b"\n"
+    described = json.dumps(ref.model_dump(), separators=(",", ":")).encode()
+    return b'{"ref":%s,"base64":"%s"}\n' % (described, base64.b64encode(data))
 
 
 @contextlib.contextmanager
@@ -205,5 +206,6 @@ def writing(path: Path) -> Iterator[IO[bytes]]:
         if path.suffix != ".gz":
             yield raw
             return
-        with gzip.GzipFile("", "wb", 6, raw, mtime=0) as file:
-            yield cast(IO[bytes], file)
+        file = GzipLines(raw)
+        yield cast(IO[bytes], file)
+        file.finish()

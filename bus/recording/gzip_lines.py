@@ -1,0 +1,50 @@
+"""Write the lines of a recording with gzip, without searching for repetitions where there are hardly any.
+
+Weights do not shrink. Their base64 text loses a quarter by Huffman coding alone, which is several times as fast. The
+file is a single gzip member, because browsers read only one.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from typing import IO
+
+_HEADER = bytes.fromhex("1f8b 08 00 00000000 00 ff")
+"""Deflate, without a name, a time or an operating system."""
+_LONG_LINE = 1 << 16
+"""Bytes from which on a line is sampled."""
+_SAMPLES, _SAMPLE_BYTES = 8, 1024
+_WORTHWHILE = 0.5
+"""Share of its size to which a sample must shrink. Base64 of random bytes reaches 0.75."""
+
+
+class GzipLines:
+    """Compresses lines into a file. ``finish`` completes it."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file, self._checksum, self._size = file, 0, 0
+        self._begin(zlib.Z_DEFAULT_STRATEGY)
+        file.write(_HEADER)
+
+    def write(self, line: bytes) -> None:
+        """Add a line."""
+        strategy = zlib.Z_DEFAULT_STRATEGY if len(line) < _LONG_LINE or _shrinks(line) else zlib.Z_HUFFMAN_ONLY
+        if strategy != self._strategy:
+            # This ends the block at a whole byte, so another compressor can continue the stream.
+            self._file.write(self._compressor.flush(zlib.Z_SYNC_FLUSH))
+            self._begin(strategy)
+        self._file.write(self._compressor.compress(line))
+        self._checksum, self._size = zlib.crc32(line, self._checksum), self._size + len(line)
+
+    def finish(self) -> None:
+        """Write the last block, the checksum and the size."""
+        self._file.write(self._compressor.flush() + struct.pack("<II", self._checksum, self._size % 2**32))
+
+    def _begin(self, strategy: int) -> None:
+        self._strategy, self._compressor = strategy, zlib.compressobj(wbits=-zlib.MAX_WBITS, strategy=strategy)
+
+
+def _shrinks(line: bytes) -> bool:
+    sample = b"".join(line[at : at + _SAMPLE_BYTES] for at in range(0, len(line), len(line) // _SAMPLES))
+    return len(zlib.compress(sample)) < _WORTHWHILE * len(sample)
