@@ -74,14 +74,20 @@ class Whitened(StoringStrategy):
             moments += step.before["moments"][:size].reshape(features, features)
         norms = distances_to(np.zeros(updates.parameters, np.float32), updates).tolist()
         limit = median_limit(norms, self.clip) if self.clip else None
-        mean = np.zeros(updates.parameters)
+        mean, product = np.zeros(updates.parameters), np.empty_like(moments)
         for user, norm in zip(updates.users, norms, strict=True):
-            update = np.concatenate([values[0] for _, values in updates.blocks([user])], dtype=np.float64)
-            update *= clip_factor(norm, limit) or 1
-            mean += update * updates.weights[user]
-            integers, scale = _as_integers(update[:count].reshape(self.classes, features), _UPDATE_BITS)
-            rows = integers[integers.any(axis=1)]
-            moments += rows.T @ rows / scale**2
+            update = np.concatenate([values[0] for _, values in updates.blocks([user])])
+            factor, weight = np.float64(clip_factor(norm, limit) or 1), updates.weights[user]
+            # The encoding topk leaves the rows of most classes at 0.
+            matrix = update[:count].reshape(self.classes, features)
+            changed = np.flatnonzero((matrix != 0).any(axis=1))
+            rows = matrix[changed] * factor
+            mean[:count].reshape(matrix.shape)[changed] += rows * weight
+            mean[count:] += update[count:] * factor * weight
+            integers, scale = _as_integers(rows, _UPDATE_BITS)
+            integers = integers[integers.any(axis=1)]
+            # The scale is a power of 2, so the product stays exact.
+            moments += np.matmul(integers.T / scale**2, integers, out=product)
         mean /= updates.weight
         step.after["moments"][:size] = moments.ravel()
         if mean[:count].any():
@@ -100,12 +106,12 @@ class Whitened(StoringStrategy):
 
 def _as_integers(values: _Matrix, bits: int) -> tuple[_Matrix, float]:
     """Return the values as integers of so many bits, and the factor by which they were multiplied."""
-    scale = scale_of(float(np.abs(values).max()), bits)
+    scale = scale_of(float(np.abs(values).max(initial=0)), bits)
     return np.rint(values * scale), scale
 
 
 def _norm(values: _Matrix) -> float:
-    return math.sqrt(math.fsum(np.square(values).ravel().tolist()))
+    return math.sqrt(math.fsum(np.square(values).ravel().data))
 
 
 def _inverse(matrix: _Matrix) -> _Matrix:
@@ -116,5 +122,5 @@ def _inverse(matrix: _Matrix) -> _Matrix:
         matrix[:, at] = 0
         matrix[at, at] = 1
         matrix[at] /= pivot
-        matrix -= np.outer(column, matrix[at])
+        matrix -= np.einsum("i,j->ij", column, matrix[at])
     return matrix

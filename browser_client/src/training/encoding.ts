@@ -7,6 +7,8 @@ import { bytesOf } from '../schemas/bytes';
 const BLOCK = 1024;
 /** Largest finite float16 number. */
 const HALF_MAX = 65_504;
+/** The bits of a float32 that have its magnitude. */
+const WITHOUT_SIGN = 0x7fffffff;
 
 /** The client does not know the encoding that the task requests, or the update cannot be encoded. */
 export class EncodingError extends Error {
@@ -15,7 +17,7 @@ export class EncodingError extends Error {
 
 /** Encode an update. Throws EncodingError for an unknown encoding and for values that it cannot represent. */
 export function encodeUpdate(delta: Float32Array<ArrayBuffer>, encoding: string): Uint8Array<ArrayBuffer> {
-  if (!delta.every(Number.isFinite)) {
+  if (!isAllFinite(delta)) {
     throw new EncodingError('training diverged: the update has NaN or infinite values. Lower the learning rate');
   }
   if (encoding === 'float32') return new Uint8Array(delta.buffer, delta.byteOffset, delta.byteLength);
@@ -48,7 +50,7 @@ export function withState(
   state: Float32Array<ArrayBuffer> | null,
 ): Uint8Array<ArrayBuffer> {
   if (state === null) return update;
-  if (!state.every(Number.isFinite)) {
+  if (!isAllFinite(state)) {
     throw new EncodingError("training diverged: the user's state has NaN or infinite values. Lower the learning rate");
   }
   return bytesOf([update, state]);
@@ -88,11 +90,42 @@ function encodeInt8(delta: Float32Array): Uint8Array<ArrayBuffer> {
 
 /** Keep a fraction of the values, the largest in magnitude. Return their uint32 indices, then their float32 values. */
 function encodeTopK(delta: Float32Array, fraction: number): Uint8Array<ArrayBuffer> {
-  const largestFirst = Uint32Array.from(delta.keys()).sort(
-    (a, b) => Math.abs(delta[b]!) - Math.abs(delta[a]!) || a - b,
-  );
-  const indices = largestFirst.slice(0, keptOf(delta.length, fraction)).sort();
-  return bytesOf([indices, Float32Array.from(indices, (index) => delta[index]!)]);
+  const indices = new Uint32Array(keptOf(delta.length, fraction));
+  const values = new Float32Array(indices.length);
+  const bits = new Int32Array(delta.buffer, delta.byteOffset, delta.length);
+  let { least, ties } = thresholdOf(bits, indices.length);
+  for (let at = 0, kept = 0; kept < indices.length; at++) {
+    const magnitude = bits[at]! & WITHOUT_SIGN;
+    if (magnitude < least || (magnitude === least && ties-- <= 0)) continue;
+    indices[kept] = at;
+    values[kept++] = delta[at]!;
+  }
+  return bytesOf([indices, values]);
+}
+
+/**
+ * Return the least of the `count` largest magnitudes, and how often it is among them. Magnitudes have the same order as
+ * their bits, so counting the values of the upper and then of the lower 16 bits finds it without sorting.
+ */
+function thresholdOf(bits: Int32Array, count: number): { least: number; ties: number } {
+  let [least, ties] = [0, count];
+  for (const shift of [16, 0]) {
+    const counts = new Int32Array(2 ** 16);
+    for (let at = 0; at < bits.length; at++) {
+      const digits = (bits[at]! & WITHOUT_SIGN) >> shift;
+      if (digits >> 16 === least) counts[digits & 0xffff]!++;
+    }
+    let digit = 0xffff;
+    while (counts[digit]! < ties) ties -= counts[digit--]!;
+    least = (least << 16) | digit;
+  }
+  return { least, ties };
+}
+
+function isAllFinite(values: Float32Array): boolean {
+  // `every` is slow, because it calls a function for each value.
+  for (let at = 0; at < values.length; at++) if (!Number.isFinite(values[at])) return false;
+  return true;
 }
 
 function roundToEven(value: number): number {

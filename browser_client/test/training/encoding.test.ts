@@ -17,6 +17,14 @@ describe('encodings of an update', () => {
     },
   );
 
+  test.each([0.001, 0.03, 0.5, 0.99, 1])('topk:%d keeps the values that sorting finds', (fraction) => {
+    // Many magnitudes are equal, zero, or differ only in their last bits.
+    const delta = Float32Array.from({ length: 5_000 }, (_, at) => ((at % 7) - 3) * (1 + ((at * 31) % 97) * 2 ** -20));
+    const sorted = Uint32Array.from(delta.keys()).sort((a, b) => Math.abs(delta[b]!) - Math.abs(delta[a]!) || a - b);
+    const kept = sorted.slice(0, Math.round(5_000 * fraction)).sort();
+    expect(new Uint32Array(encodeUpdate(delta, `topk:${fraction}`).buffer, 0, kept.length)).toEqual(kept);
+  });
+
   test.each(['float64', 'topk:', 'topk:0', 'topk:2', ''])('rejects the unknown encoding %j', (encoding) => {
     expect(() => encodeUpdate(Float32Array.of(1), encoding)).toThrow(EncodingError);
   });
