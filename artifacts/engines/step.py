@@ -6,6 +6,7 @@ import os
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -22,8 +23,8 @@ from fedbus.artifacts.engines.sessions import (
     rate_of_task,
 )
 from fedbus.artifacts.errors import EngineError
-from fedbus.artifacts.graph_names import ANCHOR, FEATURES, PARAMETERS, RATE, STATE, STEP, TARGETS
-from fedbus.artifacts.manifest import WEIGHTS_FILE, ArtifactManifest, StepSpec
+from fedbus.artifacts.graph_names import ANCHOR, FEATURES, INPUTS, PARAMETERS, RATE, STATE, STEP, TARGETS
+from fedbus.artifacts.manifest import VIT_PREFIX, WEIGHTS_FILE, ArtifactManifest, StepSpec
 from fedbus.bus.process.files import temporary_folder
 
 
@@ -40,6 +41,22 @@ class StepEngine(SessionEngine):
             self._predict = InferenceSession(paths["predict"], self.options)
             self._step = InferenceSession(paths["step"], self.options)
         self._feeds: dict[str, Any] = {}
+        self._files = files
+
+    def thinned_features(self, inputs: Floats) -> Floats:
+        """Return the features of images from half of their patches. Models other than ViTs use whole images."""
+        if VIT_PREFIX not in self.manifest.files:
+            return self.features(inputs)
+        features: Floats = self._thinned.run(None, {INPUTS: inputs})[0]
+        return features
+
+    @cached_property
+    def _thinned(self) -> InferenceSession:
+        # Imported here, because onnx loads slowly.
+        from fedbus.artifacts.engines.thinned import thinned_prefix
+
+        with opening():
+            return InferenceSession(thinned_prefix(self._files["prefix"], self.manifest.images), self.options)
 
     def begin(self, base: Floats, learning_rate: float | None) -> None:
         """Start a task: set parameters float32 [trainable_count] and learning rate, and reset the optimizer.

@@ -12,9 +12,11 @@ import { FrozenLayers, nameLayers } from '../src/training/features';
 import { taskTypeOf } from '../src/training/kind';
 import { filesOf, offered, parseManifest } from '../src/training/manifest';
 import { runTask } from '../src/training/task';
+import { servesAsThread } from '../src/training/vit/threads';
 import { countBuffers } from './buffers';
 import { loseDevice } from './lost_device';
 import { findCpuNodes } from './placement';
+import { runVit, type VitCommand } from './vit';
 
 export interface HarnessCommand {
   /** Tasks to run in turn with one engine, which is kept while the artifacts stay the same. */
@@ -33,6 +35,8 @@ export interface HarnessCommand {
   readonly loseDevice: boolean;
   /** Reuse the results of frozen layers that the browser keeps. */
   readonly reuse?: boolean;
+  /** Instead, run the kernels for Vision Transformers. */
+  readonly vit?: VitCommand;
 }
 
 /** Records the digest of every input of the trained layers, and how many examples the frozen layers process. */
@@ -56,9 +60,9 @@ class RecordingEngine implements Engine {
     return this.engine.begin(base, learningRate);
   }
 
-  features(inputs: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array<ArrayBuffer>> {
+  features(inputs: Float32Array<ArrayBuffer>, count: number, isThinned?: boolean): Promise<Float32Array<ArrayBuffer>> {
     this.processed += count;
-    return this.engine.features(inputs, count);
+    return this.engine.features(inputs, count, isThinned);
   }
 
   parameters(): Promise<Float32Array<ArrayBuffer>> {
@@ -85,6 +89,7 @@ interface OpenEngine {
 async function run({ tasks, threads, engine: wanted, cycles, placement, ...more }: HarnessCommand): Promise<unknown> {
   const results: unknown[] = [];
   let opened: OpenEngine | null = null;
+  if (more.vit) return runVit(objects, more.vit);
   if (more.loseDevice) return loseDevice(objects, tasks[0]!, folder);
   for (const task of tasks) {
     const spec = await specOf(task);
@@ -138,9 +143,10 @@ async function cycle(
   return losses;
 }
 
-self.onmessage = (message: MessageEvent<HarnessCommand>) => {
-  run(message.data).then(
-    (result) => self.postMessage({ result }),
-    (error: unknown) => self.postMessage({ error: String(error instanceof Error ? error.stack : error) }),
-  );
-};
+if (!servesAsThread())
+  self.onmessage = (message: MessageEvent<HarnessCommand>) => {
+    run(message.data).then(
+      (result) => self.postMessage({ result }),
+      (error: unknown) => self.postMessage({ error: String(error instanceof Error ? error.stack : error) }),
+    );
+  };

@@ -48,7 +48,9 @@ async def printed_in_firefox(url: str, profile: Path) -> Any:
     (profile / "user.js").write_text("".join(lines))
     # With a port for drivers, Firefox turns off its updates and telemetry. No driver connects to it.
     options = ("--headless", "--remote-debugging-port=0", "--profile", profile)
-    browser = await asyncio.create_subprocess_exec(firefox(), *options, url, stdout=asyncio.subprocess.PIPE)
+    browser = await asyncio.create_subprocess_exec(
+        firefox(), *options, url, stdout=asyncio.subprocess.PIPE, limit=1 << 20
+    )
     try:
         async for line in browser.stdout:
             if line.startswith(RESULT.encode()):

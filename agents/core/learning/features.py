@@ -74,7 +74,10 @@ class RememberedFeatures:
         if (known := self._frozen.store.find(key)) is not None:
             return np.frombuffer(known, np.float32).reshape(-1, *self._frozen.shape)
         inputs = copies.make()
-        features = np.concatenate([self._engine.features(inputs[at : at + 1]) for at in range(len(inputs))])
+        compute = self._engine.features
+        if copies.are_thinned:
+            compute = getattr(self._engine, "thinned_features", compute)
+        features = np.concatenate([compute(inputs[at : at + 1]) for at in range(len(inputs))])
         self._frozen.store.keep(key, features.tobytes())
         return features
 

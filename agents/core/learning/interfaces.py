@@ -56,10 +56,12 @@ class Copies(NamedTuple):
     """The model's inputs for augmented copies that are the same in every task.
 
     ``make`` returns them, [m, ...], and ``key`` identifies them. So their features can be found without making them.
+    If they ``are_thinned``, an engine with the method ``thinned_features`` uses that instead of ``features``.
     """
 
     key: bytes
     make: Callable[[], Tensor]
+    are_thinned: bool = False
 
 
 @dataclass(frozen=True)
@@ -71,10 +73,11 @@ class Batch:
             predict them.
         made: the model's inputs for the augmented copies, [m, ...].
         targets: the expected classes of all these examples, int64 [k + m, ...].
-        is_repetition: the model knows these examples already. They do not count as trained.
+        repeated: number of examples that do not count as trained, because the model knows them or the batch has them
+            already.
     """
 
     own: NDArray[np.int64]
     made: Tensor | Copies
     targets: Tensor
-    is_repetition: bool = False
+    repeated: int = 0

@@ -304,7 +304,7 @@ def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epoch
     """
 
     def step_of(batch: Batch) -> Step:
-        return Step(features.of(batch), batch.targets, 0 if batch.is_repetition else len(batch.targets))
+        return Step(features.of(batch), batch.targets, len(batch.targets) - batch.repeated)
 
     steps: list[Step] = []
     for batch in batches():

@@ -25,7 +25,7 @@ from fedbus.agents.core.schemas.run_config import (
 from fedbus.agents.core.strategies.accumulators import StoringStrategy
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
-from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from fedbus.bus.errors import FedbusError
 
@@ -248,6 +248,11 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
         )
     if config.strategy == Whitened.NAME:
         _check_head(Whitened.model_validate(config.strategy_settings), manifest)
+    if training.copy_patches == "half" and VIT_PREFIX not in manifest.files:
+        raise SettingsConflictError(
+            f"--copy-patches half needs a ViT whose frozen layers are int8, and {manifest.name} is another model",
+            hint="leave it out, or build one: fedbus artifacts build --model NAME --train head --backbone-dtype int8",
+        )
     if not training.personal:
         return
     names = [tensor.name for tensor in manifest.trainable]

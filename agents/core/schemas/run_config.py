@@ -285,6 +285,11 @@ class TrainingSpec(LocalMethods):
     stragglers: StragglerSpec | None = setting(
         None, "Slow clients that train only some of the epochs.", group="Experiments"
     )
+    copy_patches: Literal["all", "half"] = setting(
+        "all",
+        "Patches of an augmented copy that the frozen layers of a ViT have to compute: all, or half, which is twice "
+        "as fast. With half, an image weighs as much as all its copies.",
+    )
 
 
 class QuorumSpec(Frozen):

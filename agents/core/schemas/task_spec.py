@@ -6,7 +6,7 @@ and gives its schema. ``BULK`` marks references to large data such as examples, 
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, Field
 
@@ -84,6 +84,7 @@ class TaskSpec(LocalMethods):
         "norms; they keep the values of the plain step, and their control variates are 0",
         ge=0,
     )
+    copy_patches: Literal["all", "half"] = _as_in_run(TrainingSpec, "copy_patches")
 
     @property
     def steps(self) -> Steps:

@@ -24,13 +24,10 @@ from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat
-from fedbus.agents.core.strategies.fedavg import Anchored
-from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, artifacts_folder, is_sample
 from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
@@ -58,7 +55,8 @@ from fedbus.agents.tools.cli.data_messages import (
     print_summary,
     progress_of_steps,
 )
-from fedbus.agents.tools.cli.expected_time import expected_first_round
+from fedbus.agents.tools.cli.demo_choices import ENCODING, with_demo_choices
+from fedbus.agents.tools.cli.expected_time import expected_time
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.progress_bar import busy_with, stages
@@ -72,7 +70,6 @@ from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import running_system
-from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
@@ -109,6 +106,8 @@ _COMMAND = "command.json"
         "fedbus data prepare wrote."
     },
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
+    encoding={"default_text": f"float32, or {ENCODING} with the strategy whitened"},
+    copy_patches={"default_text": "all, or half for a ViT with the strategy whitened"},
 )
 def demo(
     clients: Annotated[
@@ -172,15 +171,17 @@ def demo(
         if is_new:
             seed = settings.get("seed", all_settings()["seed"].default)
             settings["sources"] |= _prepare_source(data, out / DATA, model=model, has_labels=has_labels, seed=seed)
-        file = run_of_settings(_with_strategy(fit_to_data(settings)))
+        file = run_of_settings(with_demo_choices(fit_to_data(settings)))
         config, sources = file.config, file.sources
         assert isinstance(sources, RunSources)
         print_notices(without_waiting(start_notices(file)))
-        labelled = _label_held_out(sources.users, config.labelling) if is_new and not has_labels else 1.0
-        # Find errors in the data before anything is started.
-        read = read_sources(config, sources)
-        if not continues and (expected := expected_first_round(config, sources, read, mix, labelled)):
+        labels_held_out = is_new and not has_labels
+        if not continues and (expected := expected_time(config, sources, mix, labels_held_out=labels_held_out)):
             console.print(expected, soft_wrap=True)
+        if labels_held_out:
+            _label_held_out(sources.users, config.labelling)
+        # Find errors in the data before anything is started.
+        read_sources(config, sources)
         status = asyncio.run(until_interrupted(_demo(run, config, sources, mix, out, threads=threads, port=port)))
         if status is None:
             errors.print(
@@ -189,32 +190,6 @@ def demo(
             raise typer.Exit(INTERRUPTED)
     if status != "completed":
         raise typer.Exit(1)
-
-
-def demo_strategy(users: Path, artifacts: Path) -> str | None:
-    """Return a strategy with which this model forgets less than with the default one, or None.
-
-    Args:
-        users: the folder with the users' data.
-    """
-    if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
-        return Anchored.NAME
-    manifest = load_manifest(artifacts, verify=False)
-    fits = not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
-    return Whitened.NAME if fits else None
-
-
-def _with_strategy(settings: Settings) -> Settings:
-    """Return the settings with the strategy of the demo, unless they name one."""
-    sources = settings.get("sources", {})
-    users, artifacts = sources.get("data", RunSources.users), sources.get("artifacts", RunSources.artifacts)
-    if "strategy" in settings or not (strategy := demo_strategy(users, artifacts_folder(artifacts))):
-        return settings
-    if strategy == Whitened.NAME and "protection" in settings:
-        # A protected run has no single updates, which this strategy needs.
-        strategy = Anchored.NAME
-    console.print(f"the demo uses --strategy {strategy}, which forgets less than fedavg", soft_wrap=True)
-    return {**settings, "strategy": strategy}
 
 
 def default_clients(browsers: int = 2) -> ClientMix:
@@ -361,8 +336,8 @@ def _prepare_source(source: Path, out: Path, *, model: str | None, has_labels: b
     return {"data": out / USERS, **({"artifacts": artifacts} if artifacts else {})}
 
 
-def _label_held_out(users: Path, labelling: LabellingSpec) -> float:
-    """Label the held-out examples beside the users' dataset with the run's labeller. Return the labelled share.
+def _label_held_out(users: Path, labelling: LabellingSpec) -> None:
+    """Label the held-out examples beside the users' dataset with the run's labeller.
 
     Raises:
         FedbusError: the labeller cannot label them.
@@ -384,7 +359,6 @@ def _label_held_out(users: Path, labelling: LabellingSpec) -> float:
     if labelled < total:
         line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
         _print(f"{line} ({why})" if (why := why_unlabelled(labelling, settings)) else line)
-    return labelled / total
 
 
 def _classes_of(source: Path) -> tuple[str, ...] | None:

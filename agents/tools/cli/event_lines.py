@@ -39,7 +39,7 @@ from fedbus.agents.core.views.metric import (
 )
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
-from fedbus.agents.core.views.round import RoundView
+from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.envelope import Stored
@@ -68,7 +68,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         # Late and repeated updates are rejected in normal operation, so they get no line.
         case UpdateRejected() as data if data.code not in HARMLESS_REJECTIONS:
             return _rejected(data, view)
-        case RoundExtended() as data:
+        # A long round is extended as long as its clients make progress. That is no reason for concern.
+        case RoundExtended(progress=False) as data:
             return f"round {data.round}: no quorum yet, extended until {data.deadline.astimezone():%H:%M:%S}"
         case RoundClosed(reason="deadline") as data:
             return (
@@ -217,7 +218,9 @@ def _evaluated(data: ModelEvaluated, view: RunView) -> str:
         return f"base model: {metric.named(data.base.value)} on {data.images} held-out {noun_of(view)}{further}"
     round_, gain = view.rounds[data.round], metric.change(data.updated.value - data.base.value)
     rejected = f", {round_.rejections} rejected" if round_.rejections else ""
-    took = f", {round_.seconds:.1f} s" if round_.seconds is not None else ""
+    # The first round is planned only after the labelling, which is no part of it.
+    seconds = seconds_between(round_.planned_at, round_.published_at) if data.round == 1 else round_.seconds
+    took = f", {seconds:.1f} s" if seconds is not None else ""
     backdoor = "" if data.updated.backdoor is None else f"backdoor {data.updated.backdoor:.1%}, "
     spent = "" if round_.privacy is None or round_.privacy.epsilon is None else f", ε {round_.privacy.epsilon:g}"
     negative = round_.rules.published.negative_variances if round_.rules.published else 0

@@ -1,64 +1,60 @@
-"""Estimate how long the first round of a run takes whose model has frozen layers, before it starts."""
+"""Estimate how long a run takes whose model has frozen layers, before it starts."""
 
 from __future__ import annotations
 
-import time
+import timeit
 
 import numpy as np
 
-from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.views.pace import about
-from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.run_setup import ReadSources, RunSources
+from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.artifacts.manifest import artifact_paths
+from fedbus.artifacts.manifest import VIT_PREFIX, artifact_paths, load_manifest
+from fedbus.data.dataset import HELD_OUT, load_dataset
 
-SAMPLE = 16
-"""Held-out examples whose predictions show how many examples will be trained on."""
-BROWSER_FACTOR = 4.0
-"""How much longer a browser takes for frozen layers than a native client on the same cores."""
+# These are rough values from the main job.
+WRONG_SHARE = 0.25
+"""Share of the examples that get copies."""
+BROWSER_FACTOR, KERNELS_FACTOR = 4.0, 1.2
+"""How much longer a browser takes for frozen layers than a native client: in general, and for a ViT."""
+LABEL_S, TASK_S = 0.18, 0.15
+"""Seconds in which a core labels an image with ResNet-50, and seconds of a task whose features are known."""
 SHORTEST_S = 60.0
-"""Shorter rounds need no estimate."""
+"""Shorter runs need no estimate."""
 
 
-def expected_first_round(
-    config: RunConfig, sources: RunSources, read: ReadSources, mix: ClientMix, labelled: float
-) -> str:
-    """Return a sentence about the time for the first round, or an empty text if it is short or unknown.
+def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, labels_held_out: bool) -> str:
+    """Return a sentence about the time of the run and of its steps, or an empty text if it is short or unknown.
 
-    Later rounds find the results of the frozen layers, which take nearly all of the time. ``labelled`` is the share
-    of the users' examples that will get a label. Only these get copies.
+    Args:
+        labels_held_out: whether the held-out examples beside the users' dataset still need their labels.
     """
-    manifest, steps = read.manifest, config.steps
+    manifest, steps, cores = load_manifest(sources.artifacts, verify=False), config.steps, available_cores()
     if "prefix" not in manifest.files or mix == ClientMix():
         return ""
-    paths, task_type = artifact_paths(manifest, sources.artifacts), open_task_type(manifest.kind, manifest.model)
-    engine = open_remembering(manifest, paths, choice=choose(offered=manifest.offered))
-    examples, labels = read.held_out.examples[:SAMPLE], read.held_out.labels[:SAMPLE]
-    inputs = task_type.inputs(examples)
-    # Random values, whose result is not stored yet.
-    noise = np.random.default_rng().standard_normal((2, *inputs.shape[1:]), dtype=np.float32)
-    engine.features(noise[:1])
-    began = time.monotonic()
-    engine.features(noise[1:])
-    each_s = time.monotonic() - began
-    engine.begin(np.fromfile(paths["trainable"], "<f4").astype(np.float32), None)
-    wrong = float((task_type.predictions(engine.predict(engine.features(inputs))) != labels).mean())
-    count = sum(map(len, read.owned)) * config.fraction
-    passes = count * (1 + labelled * wrong * steps.augmentations * (steps.select == "mismatched"))
-    cores = min(available_cores(), mix.native + available_cores() * mix.browser)
-    each_s *= BROWSER_FACTOR if mix.browser else 1
-    seconds = passes * each_s / cores
-    if seconds < SHORTEST_S:
+    engine = open_engine(manifest, artifact_paths(manifest, sources.artifacts))
+    example = np.ones((1, *manifest.model.input_shape), np.float32)
+    native_s = min(timeit.repeat(lambda: engine.features(example), number=1, repeat=3))
+    each_s = native_s * ((KERNELS_FACTOR if VIT_PREFIX in manifest.files else BROWSER_FACTOR) if mix.browser else 1)
+    count = min(config.users * config.images_per_user, len(load_dataset(sources.users, verify=False)))
+    copies = WRONG_SHARE * steps.augmentations / (2 if config.training.copy_patches == "half" else 1)
+    first_s = count * config.fraction * (1 + copies) * each_s / min(cores, mix.native + cores * mix.browser)
+    held_out = len(load_dataset(sources.users.parent / HELD_OUT, verify=False)) if labels_held_out else 0
+    # The evaluator measures the base model during the labelling.
+    labels_s = ((count + held_out) * LABEL_S + held_out * native_s) / cores * (config.labelling.provider == "model")
+    later_s = (config.rounds - 1) * config.selected_users * TASK_S
+    if labels_s + first_s < SHORTEST_S:
         return ""
-    things = noun_for_examples(config.kind)
-    copies = f", and for {steps.augmentations} copies of those that it predicts wrong" if steps.augmentations else ""
-    later = "later rounds find the results"
+    parts = {"labelling": labels_s, "round 1": first_s, "the other rounds": later_s}
+    times = ", ".join(f"{name} {about(seconds).removeprefix('about ')}" for name, seconds in parts.items() if seconds)
+    waiting = ", and the time of the API that labels" if config.labelling.provider == "openai" else ""
+    later = "later rounds reuse the results"
     if mix.browser and mix.native:
-        later = "later rounds repeat much of this, because browser and native clients share no results"
+        later = "later rounds may take as long, because browser and native clients share no results"
     return (
-        f"the first round takes {about(seconds)}, because a core needs {each_s:.1f} s for each of {count:.0f} "
-        f"{things}{copies}; {later}"
+        f"the run takes {about(sum(parts.values()))}{waiting}: {times}. Round 1 runs the frozen layers for all "
+        f"{noun_for_examples(config.kind)}; {later}"
     )

@@ -28,9 +28,7 @@ from fedbus.artifacts.manifest import VIT_PREFIX
 PANEL, BLOCK = 16, 128
 _LARGEST, _ZERO = 63, 64
 _WEIGHT_LENGTH, _ACTIVATION_LENGTH = 156, 200
-"""Largest Euclidean lengths of the 64 factors in a 16-bit sum, before rounding. ``kernels/products.ts`` explains them."""
-_FEWEST_TOKENS = 4
-"""The kernels compute four rows at a time."""
+"""Largest Euclidean lengths of the 64 factors in a 16-bit sum, before rounding. See ``kernels/products.ts``."""
 _MATRICES = {
     "qkv": ("attention.q_proj", "attention.k_proj", "attention.v_proj"),
     "out": ("attention.o_proj",),
@@ -50,7 +48,7 @@ def write_vit(folder: Path, config: Mapping[str, Any], inputs: Tensor, features:
         inputs: examples on which the file is checked.
         features: what the frozen layers compute for them in float32.
     """
-    if not _is_supported(config, inputs, features):
+    if not _is_supported(config, features):
         return
     try:
         tensors = _converted(load_file(path_of(folder, "exact_weights")), config["num_hidden_layers"])
@@ -63,13 +61,13 @@ def write_vit(folder: Path, config: Mapping[str, Any], inputs: Tensor, features:
         path_of(folder, VIT_PREFIX).chmod(0o644)
 
 
-def _is_supported(config: Mapping[str, Any], inputs: Tensor, features: Tensor) -> bool:
+def _is_supported(config: Mapping[str, Any], features: Tensor) -> bool:
     patch = config.get("patch_size")
     if config.get("model_type") != "vit" or config.get("hidden_act") != "gelu" or not isinstance(patch, int):
         return False
-    width, tokens = config["hidden_size"], 1 + (inputs.shape[2] // patch) * (inputs.shape[3] // patch)
+    width = config["hidden_size"]
     has_whole_panels = width % (PANEL * config["num_attention_heads"]) == 0
-    return features.shape[1:] == (width,) and tokens >= _FEWEST_TOKENS and has_whole_panels
+    return features.shape[1:] == (width,) and has_whole_panels
 
 
 def _converted(weights: Mapping[str, Tensor], layers: int) -> dict[str, Tensor]:
@@ -135,7 +133,8 @@ def features_of(tensors: Mapping[str, Tensor], config: Mapping[str, Any], inputs
         return functional.layer_norm(rows, gain.shape, gain, offset, config["layer_norm_eps"])
 
     def linear(name: str, rows: Tensor) -> Tensor:
-        activations, matrix = torch.mul(*_rounded(rows, 127, _ACTIVATION_LENGTH)), torch.mul(*from_panels(tensors[name]))
+        activations = torch.mul(*_rounded(rows, 127, _ACTIVATION_LENGTH))
+        matrix = torch.mul(*from_panels(tensors[name]))
         return functional.linear(activations.flatten(-2), matrix.flatten(-2), tensors[f"{name}.bias"])
 
     patches = functional.unfold(inputs, config["patch_size"], stride=config["patch_size"]).transpose(1, 2)

@@ -17,9 +17,9 @@ export interface Engine {
   begin(base: Float32Array, learningRate: number): Promise<void>;
   /**
    * Return the input of the trained layers for `count` examples: the activations of the frozen layers in front of them,
-   * or `inputs` itself if there are none.
+   * or `inputs` itself if there are none. With `isThinned`, a ViT may skip every second patch.
    */
-  features(inputs: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array<ArrayBuffer>>;
+  features(inputs: Float32Array<ArrayBuffer>, count: number, isThinned?: boolean): Promise<Float32Array<ArrayBuffer>>;
   /** Return the model's outputs for the features of `count` examples. */
   predict(features: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array>;
   /**

@@ -167,13 +167,15 @@ export class Features {
     return joined([own, generated]);
   }
 
-  async #ofGenerated({ generatedInputs, generatedCount }: Batch): Promise<Float32Array<ArrayBuffer>> {
+  async #ofGenerated({ generatedInputs, generatedCount, isThinned }: Batch): Promise<Float32Array<ArrayBuffer>> {
     const size = generatedInputs.length / generatedCount;
     const parts: Float32Array<ArrayBuffer>[] = [];
     for (let start = 0; start < generatedCount; start += this.atOnce) {
       if (start > 0) await this.onPart();
       const end = Math.min(generatedCount, start + this.atOnce);
-      parts.push(await this.engine.features(generatedInputs.subarray(start * size, end * size), end - start));
+      parts.push(
+        await this.engine.features(generatedInputs.subarray(start * size, end * size), end - start, isThinned),
+      );
     }
     return parts.length === 1 ? parts[0]! : joined(parts);
   }
@@ -207,7 +209,7 @@ export class TrainingSteps {
     const steps: Step[] = [];
     for (const batch of this.batches()) {
       const features = await this.features.ofBatch(batch);
-      const examples = batch.isRepetition ? 0 : batch.indices.length + batch.generatedCount;
+      const examples = batch.indices.length + batch.generatedCount - (batch.repeated ?? 0);
       const step = { examples, features, targets: batch.targets };
       if (mayKeep) steps.push(step);
       yield step;

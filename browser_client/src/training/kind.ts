@@ -19,8 +19,10 @@ export interface Batch {
   readonly generatedCount: number;
   /** How the generated examples follow from the first of the others, if they are the same in every round. */
   readonly recipe?: string;
-  /** True if the model knows these examples already. They do not count as trained. */
-  readonly isRepetition?: true;
+  /** The argument of `Engine.features` for the generated examples. */
+  readonly isThinned?: boolean;
+  /** Number of examples that do not count as trained, because the model knows them or the batch has them already. */
+  readonly repeated?: number;
   /** The target classes: one for each example, or one for each token of a text. */
   readonly targets: readonly number[];
 }

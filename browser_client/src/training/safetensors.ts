@@ -113,7 +113,13 @@ export function locateTensors(file: Uint8Array<ArrayBuffer>) {
   return { contents, offsetOf };
 }
 
-function tensorOfShape(file: Uint8Array<ArrayBuffer>, name: string, dtype: DataType, shape: readonly number[], header: Header): Uint8Array {
+function tensorOfShape(
+  file: Uint8Array<ArrayBuffer>,
+  name: string,
+  dtype: DataType,
+  shape: readonly number[],
+  header: Header,
+): Uint8Array {
   const found = findTensor(file, name, dtype, shape.length, header);
   if (found.shape.join() === shape.join()) return found.data;
   throw new CheckError(`weights: ${name} has the shape [${found.shape.join(', ')}] instead of [${shape.join(', ')}]`);

@@ -16,7 +16,7 @@ type Feeds = Record<string, Ort.Tensor>;
 /** Frozen layers that something else than onnxruntime-web computes. */
 export interface Prefix {
   /** Return the features of at most `forwardBatch` examples. */
-  run(inputs: Float32Array, count: number): Promise<Float32Array>;
+  run(inputs: Float32Array, count: number, isThinned: boolean): Promise<Float32Array>;
   release(): Promise<void>;
 }
 
@@ -102,12 +102,18 @@ class StepEngine implements Engine {
     };
   }
 
-  async features(inputs: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array<ArrayBuffer>> {
+  async features(
+    inputs: Float32Array<ArrayBuffer>,
+    count: number,
+    isThinned = false,
+  ): Promise<Float32Array<ArrayBuffer>> {
     const { prefix } = this.sessions;
     if (prefix === null) return inputs;
     const shape = inputShape(this.manifest.model);
     return runInParts(this.manifest, inputs, count, this.spec.features, (part, examples) =>
-      'inputNames' in prefix ? this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features') : prefix.run(part, examples),
+      'inputNames' in prefix
+        ? this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features')
+        : prefix.run(part, examples, isThinned),
     );
   }
 
@@ -146,7 +152,7 @@ class StepEngine implements Engine {
   }
 
   async parameters(): Promise<Float32Array<ArrayBuffer>> {
-    return Float32Array.from((await this.#orDeviceLost(this.#currentFeeds().parameters!.getData())) as Float32Array);
+    return new Float32Array((await this.#orDeviceLost(this.#currentFeeds().parameters!.getData())) as Float32Array);
   }
 
   async release(): Promise<void> {

@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { engines } from '../../src/training/all_engines';
 import { choose } from '../../src/training/choice';
 import { type EngineMaker, moduleName } from '../../src/training/engine';
@@ -31,6 +31,20 @@ describe('the choice of an engine', () => {
     ]);
     expect((await choose('', null, known)).reason).toContain('fast cannot be used: no GPU');
     expect((await choose('slow', null, BOTH)).reason).toBe('it was requested');
+  });
+
+  test('selects the kernels for a ViT if the browser has relaxed SIMD, and mentions them only for a ViT', async () => {
+    const validate = vi.spyOn(WebAssembly, 'validate').mockReturnValue(true);
+    expect((await choose('', ['step', 'step-vit'], engines())).name).toBe('vit-wasm');
+    for (const offered of [null, ['step']]) {
+      const { name, reason } = await choose('', offered, engines());
+      expect([name, reason.includes('vit')]).toEqual(['ort-wasm', false]);
+    }
+    validate.mockReturnValue(false);
+    const fallback = await choose('', ['step', 'step-vit'], engines());
+    validate.mockRestore();
+    expect(fallback.name).toBe('ort-wasm');
+    expect(fallback.reason).toContain('vit-wasm cannot be used: this browser has no relaxed SIMD');
   });
 
   test('names a common obstacle of several engines once', async () => {
@@ -70,7 +84,7 @@ describe('the choice of an engine', () => {
   });
 
   test('finds the engines by their modules', async () => {
-    expect([...engines().keys()]).toEqual(['ort-webgpu-half', 'ort-webgpu', 'ort-wasm', 'ort-training']);
+    expect([...engines().keys()]).toEqual(['ort-webgpu-half', 'ort-webgpu', 'vit-wasm', 'ort-wasm', 'ort-training']);
     // Node has no WebGPU.
     expect(await engines().get('ort-webgpu')!.whyNot()).toContain('this browser has no WebGPU');
     expect(moduleName('./engines/ort_training.ts')).toBe('ort-training');

@@ -53,12 +53,15 @@ class ImageClassification(TaskType):
             yield from super().batches(examples, chosen, task, spec)
             return
         if task.seed == FROM_IMAGES and spec.augmentations:
+            # Thinned copies are less like their image, so the image gets half of the step's weight.
+            times = spec.augmentations if spec.copy_patches == "half" else 1
             for at in chosen:
                 copies = self._copies_of(np.ascontiguousarray(examples[at]), spec)
-                yield Batch(np.array([at]), copies, np.full(1 + spec.augmentations, task.labels[at], np.int64))
+                targets = np.full(times + spec.augmentations, task.labels[at], np.int64)
+                yield Batch(np.full(times, at), copies, targets, repeated=times - 1)
             for at, label in enumerate(task.labels):
                 if label is not None and at not in chosen:
-                    yield Batch(np.array([at]), NO_INPUTS, np.array([label]), is_repetition=True)
+                    yield Batch(np.array([at]), NO_INPUTS, np.array([label]), repeated=1)
             return
         batches = augment(
             examples, np.array(chosen, np.int64), copies=spec.augmentations, seed=task.seed, spec=spec.augmentation
@@ -76,7 +79,9 @@ class ImageClassification(TaskType):
             return self.inputs(batch[1:])
 
         recipe = f"{spec.augmentations} {spec.augmentation.model_dump_json()} {image.shape}"
-        return Copies(hashlib.sha256(recipe.encode() + image.tobytes()).digest(), make)
+        are_thinned = spec.copy_patches == "half"
+        recipe += " thinned" * are_thinned
+        return Copies(hashlib.sha256(recipe.encode() + image.tobytes()).digest(), make, are_thinned)
 
 
 TASK_TYPE = ImageClassification

@@ -38,6 +38,7 @@ _BYTES = {r"\x09": "tab", r"\x0a": "line feed", r"\x0d": "carriage return", r"\x
 """Names of invisible characters, which are classes of language models that predict bytes."""
 _SHOWN_CLASSES = 2
 """Maximum number of improved and of worsened classes that a line names."""
+_FEW_EXAMPLES = 10
 MEASURED: dict[MeasuredOn, str] = {
     "held-back": "the examples that the run held back from each user",
     "classes": "the held-out examples, weighted by the classes of each user's labels",
@@ -292,9 +293,16 @@ def sides_in_a_line(classes: Sequence[ClassReport]) -> str:
 
 
 def _named(side: Sequence[Change]) -> str:
-    named = [f"{quoted_name(change.name)} {in_points(change.points)}" for change in side[:_SHOWN_CLASSES]]
+    named = [f"{quoted_name(change.name)} {_amount(change)}" for change in side[:_SHOWN_CLASSES]]
     more = [f"{len(side) - _SHOWN_CLASSES} more"] if len(side) > _SHOWN_CLASSES else []
     return ", ".join(named + more) or "none"
+
+
+def _amount(change: Change) -> str:
+    """Return the change in points. A class with few examples gets their numbers, because each is many points."""
+    if change.examples >= _FEW_EXAMPLES:
+        return in_points(change.points)
+    return f"from {change.base * change.examples:.0f} to {change.final * change.examples:.0f} of {change.examples}"
 
 
 def in_points(points: float) -> str:

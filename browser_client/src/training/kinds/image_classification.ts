@@ -46,24 +46,27 @@ function* augmentedBatches(
   spec: TaskSpec,
 ): Iterable<Batch> {
   const { augmentations, augmentation } = spec;
-  const recipe = JSON.stringify([augmentations, augmentation]);
+  const isThinned = task.seed === FROM_IMAGES && augmentations > 0 && spec.copy_patches === 'half';
+  const recipe = JSON.stringify([augmentations, augmentation, ...(isThinned ? ['thinned'] : [])]);
+  // Thinned copies are less like their image, so the image gets half of the step's weight.
+  const times = isThinned ? augmentations : 1;
   for (const index of chosen) {
     yield {
-      indices: [index],
+      indices: new Array<number>(times).fill(index),
       // For known results of the frozen layers, nobody needs the copies. They take longer than all the rest of the step.
       get generatedInputs() {
         return toPixelValues(copiesOf(images, index, task, spec), table);
       },
       generatedCount: augmentations,
-      targets: new Array<number>(1 + augmentations).fill(task.labels[index]!),
-      ...(task.seed === FROM_IMAGES ? { recipe } : {}),
+      targets: new Array<number>(times + augmentations).fill(task.labels[index]!),
+      ...(task.seed === FROM_IMAGES ? { recipe, isThinned, repeated: times - 1 } : {}),
     };
   }
   if (task.seed !== FROM_IMAGES || augmentations === 0 || chosen.length === 0) return;
   for (const [index, label] of task.labels.entries()) {
     if (label === null || chosen.includes(index)) continue;
     const nothing = { generatedInputs: new Float32Array(), generatedCount: 0 };
-    yield { indices: [index], ...nothing, targets: [label], isRepetition: true };
+    yield { indices: [index], ...nothing, targets: [label], repeated: 1 };
   }
 }
 
@@ -117,6 +120,6 @@ const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
 /** Return the checksum CRC-32 of IEEE 802.3 as an unsigned number, as zlib does. */
 export function crc32(bytes: Uint8Array): number {
   let rest = 0xffffffff;
-  for (const byte of bytes) rest = TABLE[(rest ^ byte) & 255]! ^ (rest >>> 8);
+  for (let at = 0; at < bytes.length; at++) rest = TABLE[(rest ^ bytes[at]!) & 255]! ^ (rest >>> 8);
   return (rest ^ 0xffffffff) >>> 0;
 }

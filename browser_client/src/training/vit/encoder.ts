@@ -13,6 +13,13 @@ export interface Stage {
   run(part: number): void;
 }
 
+/** A forward pass over so many images. If it `isThinned`, it skips every second patch. */
+export interface Pass {
+  readonly images: number;
+  readonly isThinned: boolean;
+  readonly products: Products;
+}
+
 type Layer = Layout['weights']['layers'][number];
 
 const from = ({ at, stride }: Rows, row: number): Rows => ({ at: at + row * stride, stride });
@@ -22,22 +29,28 @@ const tilesOf = (rows: number): number => Math.ceil(rows / TILE);
 export class Encoder {
   readonly #floats: Float32Array;
   readonly #scratch: Layout['scratch'][number];
+  /** The tokens of an image that the pass uses, as `kept_tokens` in artifacts/engines/thinned.py returns them. */
+  readonly #kept = [0];
 
   constructor(
     private readonly layout: Layout,
     memory: WebAssembly.Memory,
     private readonly kernels: Kernels,
-    private readonly products: Products,
+    private readonly pass: Pass,
     thread: number,
   ) {
     this.#floats = new Float32Array(memory.buffer);
     this.#scratch = layout.scratch[thread]!;
+    const { tokens, columns } = layout.sizes;
+    for (let patch = 0; patch < tokens - 1; patch++) {
+      if (!pass.isThinned || (Math.floor(patch / columns) + (patch % columns)) % 2 === 0) this.#kept.push(1 + patch);
+    }
   }
 
-  /** Return the stages that turn the shared pixels of so many images into their shared features. */
-  *stages(images: number): Iterable<Stage> {
+  /** Return the stages that turn the shared pixels into the shared features. */
+  *stages(): Iterable<Stage> {
     const { sizes, weights, shared, scratch } = this.layout;
-    const { tokens, heads, width } = sizes;
+    const [{ heads, width }, { images }, tokens] = [sizes, this.pass, this.#kept.length];
     const rows = images * tokens;
     const size = roundedUp(rows / roundedUp(rows / MAX_ROWS, scratch.length), TILE);
     /** Return a stage that does `work` for groups of rows, and computes their queries, keys and values for a layer. */
@@ -56,14 +69,17 @@ export class Encoder {
       // The head reads only the class token, so the last layer skips the others.
       const queries = next ? tokens : 1;
       yield { parts: images * heads, run: (part) => this.#attend(Math.floor(part / heads), part % heads, queries) };
-      if (next) yield before(next, (first, count) => this.#finishLayer(layer, first, count));
+      if (next)
+        yield before(next, (first, count) => this.#finishLayer(layer, first, count, from(shared.tokens, first)));
     }
     yield {
       parts: images,
       run: (image) => {
-        this.#finishLayer(weights.layers.at(-1)!, image * tokens, 1);
-        const { at } = from(shared.tokens, image * tokens);
-        this.kernels.normalize(at, 4 * width, weights.norm, sizes.epsilon, shared.features + 4 * width * image);
+        // The other rows of its tile could belong to the next image.
+        const token = this.#scratch.classToken;
+        this.kernels.copyRows(from(shared.tokens, image * tokens).at, 0, TILE, 4 * width, token.at, token.stride);
+        this.#finishLayer(weights.layers.at(-1)!, image * tokens, 1, token);
+        this.kernels.normalize(token.at, 4 * width, weights.norm, sizes.epsilon, shared.features + 4 * width * image);
       },
     };
   }
@@ -76,17 +92,17 @@ export class Encoder {
     for (let row = 0; row < count; row++) this.#copyPatch(first + row, from(patches, row).at / 4);
     this.#multiplyFloats(patches, count, inputs, weights.patches, sizes.width, from(shared.tokens, first));
     for (let row = first; row < first + count; row++) {
-      const position = weights.positions + 4 * sizes.width * (row % sizes.tokens);
+      const position = weights.positions + 4 * sizes.width * this.#kept[row % this.#kept.length]!;
       this.kernels.addRows(position, 1, 4 * sizes.width, from(shared.tokens, row).at, 0);
     }
   }
 
   /** Copy the pixels of a row's patch to an index in memory. A class token gets zeros. */
   #copyPatch(row: number, to: number): void {
-    const { tokens, patch, channels, imageHeight, imageWidth } = this.layout.sizes;
-    const [floats, image, place] = [this.#floats, Math.floor(row / tokens), (row % tokens) - 1];
+    const { columns, patch, channels, imageHeight, imageWidth } = this.layout.sizes;
+    const tokens = this.#kept.length;
+    const [floats, image, place] = [this.#floats, Math.floor(row / tokens), this.#kept[row % tokens]! - 1];
     if (place < 0) return void floats.fill(0, to, to + channels * patch ** 2);
-    const columns = Math.floor(imageWidth / patch);
     const [top, left] = [Math.floor(place / columns) * patch, (place % columns) * patch];
     for (let plane = image * channels; plane < (image + 1) * channels; plane++) {
       for (let y = top; y < top + patch; y++) {
@@ -99,7 +115,7 @@ export class Encoder {
   /** Compute one head of attention for the first `queries` tokens of an image. */
   #attend(image: number, head: number, queries: number): void {
     const { kernels, layout } = this;
-    const { tokens, width, heads } = layout.sizes;
+    const [{ width, heads }, tokens] = [layout.sizes, this.#kept.length];
     const { keys, values, factors } = this.#scratch;
     const size = width / heads;
     const ofHead = ({ at, stride }: Rows): Rows => from({ at: at + 4 * size * head, stride }, image * tokens);
@@ -120,10 +136,9 @@ export class Encoder {
     }
   }
 
-  /** Add the results of a layer's attention and of its MLP to tokens. */
-  #finishLayer({ out, mlpNorm, up, down }: Layer, first: number, count: number): void {
+  /** Add the results of a layer's attention and of its MLP to the tokens of the rows from `first` on. */
+  #finishLayer({ out, mlpNorm, up, down }: Layer, first: number, count: number, tokens: Rows): void {
     const { quantized, hiddenBlock, hidden } = this.#scratch;
-    const tokens = from(this.layout.shared.tokens, first);
     this.#quantize(from(this.layout.shared.attended, first), count, null);
     this.#add(out, quantized, count, tokens);
     this.#quantize(tokens, count, mlpNorm);
@@ -152,7 +167,7 @@ export class Encoder {
     for (let column = start; column < start + outputs; column += PANEL) {
       const [panel, out] = [panels + (column / PANEL) * blocks * PANEL_BLOCK, to.at + 4 * (column - start)];
       this.kernels.copyRows(bias + 4 * column, 0, count, 4 * PANEL, out, to.stride);
-      this.kernels[this.products.integers](this.#scratch.quantized, tilesOf(count), blocks, panel, out, to.stride);
+      this.kernels[this.pass.products.integers](this.#scratch.quantized, tilesOf(count), blocks, panel, out, to.stride);
     }
   }
 
@@ -160,12 +175,19 @@ export class Encoder {
   #add({ panels, blocks, bias, outputs }: Linear, rows: number, count: number, to: Rows): void {
     this.kernels.addRows(bias, count, 4 * outputs, to.at, to.stride);
     for (let column = 0; column < outputs; column += PANEL, panels += blocks * PANEL_BLOCK) {
-      this.kernels[this.products.integers](rows, tilesOf(count), blocks, panels, to.at + 4 * column, to.stride);
+      this.kernels[this.pass.products.integers](rows, tilesOf(count), blocks, panels, to.at + 4 * column, to.stride);
     }
   }
 
-  #multiplyFloats({ at, stride }: Rows, count: number, inputs: number, panels: number, outputs: number, to: Rows): void {
-    const multiply = this.kernels[this.products.floats];
+  #multiplyFloats(
+    { at, stride }: Rows,
+    count: number,
+    inputs: number,
+    panels: number,
+    outputs: number,
+    to: Rows,
+  ): void {
+    const multiply = this.kernels[this.pass.products.floats];
     for (let column = 0; column < outputs; column += PANEL) {
       multiply(at, stride, tilesOf(count), inputs, panels + 4 * column * inputs, to.at + 4 * column, to.stride);
     }

@@ -41,11 +41,12 @@ function sizesOf(manifest: Manifest) {
   const config = Config(manifest.base?.config, 'manifest.base.config');
   const { hidden_size: width, num_attention_heads: heads, patch_size: patch } = config;
   const [channels = 0, imageHeight = 0, imageWidth = 0] = inputShape(manifest.model);
-  const tokens = 1 + Math.floor(imageHeight / patch) * Math.floor(imageWidth / patch);
-  if (width % (PANEL * heads) !== 0 || tokens < TILE) throw new CheckError('manifest: the kernels do not fit this ViT');
+  const columns = Math.floor(imageWidth / patch);
+  const tokens = 1 + Math.floor(imageHeight / patch) * columns;
+  if (width % (PANEL * heads) !== 0) throw new CheckError('manifest: the kernels do not fit this ViT');
   const hidden = roundedUp(config.intermediate_size, BLOCK);
   const { num_hidden_layers: layers, layer_norm_eps: epsilon } = config;
-  return { width, heads, hidden, layers, epsilon, tokens, patch, channels, imageHeight, imageWidth };
+  return { width, heads, hidden, layers, epsilon, tokens, columns, patch, channels, imageHeight, imageWidth };
 }
 
 /**
@@ -99,6 +100,7 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     features: take(4 * images * width),
   };
   const scratch = Array.from({ length: threads }, () => ({
+    classToken: { at: take(4 * TILE * width), stride: 4 * width },
     patches: take(4 * MAX_ROWS * patchValues),
     normalized: take(4 * roundedUp(width, BLOCK)),
     quantized: take(MAX_ROWS * Math.ceil(width / BLOCK) * ROW_BLOCK),

@@ -6,8 +6,8 @@
 import type { Manifest } from '../../schemas/generated/manifest';
 import { EngineError } from '../engine';
 import type { Prefix } from '../step_engine';
-import { Encoder, type Stage } from './encoder';
-import { loadKernels, newMemory, type Products, ProductTimer } from './kernels';
+import { Encoder, type Pass, type Stage } from './encoder';
+import { loadKernels, newMemory, ProductTimer } from './kernels';
 import { type Layout, planMemory } from './layout';
 
 /** The name of the further threads. They run the script of the worker that opens the model. */
@@ -24,17 +24,12 @@ interface Setup {
   readonly thread: number;
 }
 
-interface Pass {
-  readonly images: number;
-  readonly products: Products;
-}
-
 /** Take parts of the stages until none is left. */
 function work(stages: Iterable<Stage>, counters: Int32Array): void {
   let [first, part] = [0, Atomics.add(counters, TAKEN, 1)];
   for (const { parts, run } of stages) {
     for (; part < first + parts; part = Atomics.add(counters, TAKEN, 1)) {
-      for (let done; (done = Atomics.load(counters, DONE)) < first; ) {
+      for (let done; (done = Atomics.load(counters, DONE)) < first;) {
         const hasWaited = Atomics.wait(counters, DONE, done, STALL_MS) === 'timed-out';
         if (hasWaited && Atomics.load(counters, DONE) === done) throw new EngineError('a thread has stopped');
       }
@@ -66,8 +61,8 @@ export function servesAsThread(): boolean {
   if (self.name !== NAME) return false;
   self.onmessage = async ({ data: { layout, memory, thread } }: MessageEvent<Setup>) => {
     const [kernels, counters] = [await loadKernels(memory), new Int32Array(memory.buffer, layout.counters, 2)];
-    self.onmessage = ({ data: { images, products } }: MessageEvent<Pass>) => {
-      work(new Encoder(layout, memory, kernels, products, thread).stages(images), counters);
+    self.onmessage = ({ data: pass }: MessageEvent<Pass>) => {
+      work(new Encoder(layout, memory, kernels, pass, thread).stages(), counters);
       self.postMessage(null);
     };
     self.postMessage(null);
@@ -90,12 +85,12 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
     return worker;
   });
   return {
-    async run(pixels, images) {
+    async run(pixels, images, isThinned) {
       new Float32Array(memory.buffer, layout.shared.pixels).set(pixels);
       counters.fill(0);
-      const products = timer.fastest();
-      const others = Promise.all(ready.map((worker) => ask(worker, { images, products })));
-      work(new Encoder(layout, memory, kernels, products, 0).stages(images), counters);
+      const pass = { images, isThinned, products: timer.fastest() };
+      const others = Promise.all(ready.map((worker) => ask(worker, pass)));
+      work(new Encoder(layout, memory, kernels, pass, 0).stages(), counters);
       await others;
       return new Float32Array(memory.buffer, layout.shared.features, images * layout.sizes.width).slice();
     },

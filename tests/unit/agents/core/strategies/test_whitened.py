@@ -13,7 +13,7 @@ from fedbus.agents.core.strategies import accumulators
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
-from fedbus.agents.tools.cli.demo import demo_strategy
+from fedbus.agents.tools.cli.demo_choices import demo_strategy
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, TrainableTensor, load_manifest
 from tests.builders import config
 

@@ -23,7 +23,7 @@ from fedbus.agents.runtime.run_control.data_defaults import read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import as_toml
 from fedbus.agents.runtime.run_control.settings_form import read_form
 from fedbus.agents.runtime.settings import variable
-from fedbus.agents.tools.cli.demo import demo_strategy
+from fedbus.agents.tools.cli.demo_choices import demo_strategy
 from fedbus.agents.tools.cli.main import app, main
 from fedbus.agents.tools.cli.options import given_settings
 from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix, ClientMixError, parse_clients

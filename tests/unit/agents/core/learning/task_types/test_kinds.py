@@ -113,9 +113,9 @@ def test_the_copies_of_an_image_can_be_the_same_in_every_task() -> None:
 def test_images_that_are_predicted_right_follow_without_copies_and_do_not_count() -> None:
     task = TASK.model_copy(update={"seed": FROM_IMAGES})
     first, *others = KIND.batches(IMAGES, [3], task, SPEC)
-    assert not first.is_repetition
+    assert not first.repeated
     assert [(step.own.tolist(), step.targets.tolist()) for step in others] == [([0], [0]), ([1], [2]), ([4], [2])]
-    assert all(step.is_repetition for step in others)
+    assert all(step.repeated == 1 for step in others)
 
 
 def test_without_augmentation_there_are_no_copies() -> None:

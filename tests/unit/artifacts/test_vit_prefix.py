@@ -1,0 +1,66 @@
+"""Builds write the frozen layers of ViTs for the browser's kernels, and native engines can skip patches."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import torch
+from safetensors.torch import load_file
+
+from fedbus.artifacts.building.step.vit import features_of, from_panels, to_panels, write_vit
+from fedbus.artifacts.engines.step import StepEngine
+from fedbus.artifacts.manifest import STEP_VIT, VIT_PREFIX, artifact_paths, load_manifest
+from tests.conftest import BuiltOnce
+from tests.small_vit import PIXELS, error_of, small_vit, small_vit_artifacts
+
+
+@pytest.fixture
+def folder(built_once: BuiltOnce) -> Path:
+    return small_vit_artifacts(built_once)
+
+
+def test_weights_stay_within_the_limits_for_sums_of_16_bits() -> None:
+    torch.manual_seed(0)
+    # Equal magnitudes reach the limit of the length, and outliers that of a single weight.
+    matrix = torch.cat([torch.randn(15, 256).sign(), torch.zeros(1, 256), torch.randn(16, 256) ** 5])
+    integers, scales = from_panels(to_panels(matrix))
+    assert integers.abs().max() == 63
+    assert integers.reshape(-1, 32, 2, 2).square().sum((1, 3)).max() == 160**2
+    assert ((integers * scales - matrix.reshape(integers.shape)).abs() <= 0.501 * scales).all()
+
+
+def test_the_file_has_the_frozen_layers(folder: Path) -> None:
+    manifest = load_manifest(folder)
+    assert manifest.offered[STEP_VIT] == (VIT_PREFIX, "predict", "step")
+    tensors = load_file(artifact_paths(manifest, folder)[VIT_PREFIX])
+    features = features_of(tensors, manifest.base["config"], torch.from_numpy(PIXELS))
+    assert error_of(features.numpy(), is_thinned=False) < 0.04
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {},
+        {"model_type": "deit"},
+        {"hidden_act": "relu"},
+        {"num_attention_heads": 4},
+        {"num_hidden_layers": 3},
+        # This passes all checks but the comparison of the features.
+        {"num_hidden_layers": 1},
+    ],
+    ids=str,
+)
+def test_only_layers_that_the_kernels_compute_get_a_file(folder: Path, tmp_path: Path, change: dict[str, Any]) -> None:
+    (tmp_path / "exact_weights.safetensors").symlink_to(folder / "exact_weights.safetensors")
+    model, pixels = small_vit(), torch.from_numpy(PIXELS)
+    write_vit(tmp_path, model.config.to_dict() | change, pixels, model.vit(pixels).last_hidden_state[:, 0])
+    assert (tmp_path / "vit_prefix.safetensors").exists() == (not change)
+
+
+def test_the_native_engine_skips_the_black_squares_of_a_chessboard(folder: Path) -> None:
+    manifest = load_manifest(folder)
+    features = StepEngine(manifest, artifact_paths(manifest, folder)).thinned_features(PIXELS)
+    assert error_of(features, is_thinned=True) < 0.04
+    assert error_of(features, is_thinned=False) > 0.1
