@@ -11,7 +11,7 @@ export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 export PYTHONDONTWRITEBYTECODE :=
 PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-dev demo example table wheel client check test test-slow test-full test-docs test-large test-upgrade test-versions lint format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-dev demo scenario example table wheel client check test test-slow test-full test-docs test-large test-upgrade test-versions lint format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
 
 help:           ## Say what can be made.
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
@@ -26,6 +26,9 @@ demo:           ## Run one federated run of 100 users in two headless browsers, 
 		echo "Without its page fedbus trains with native clients, and writes no report.html." >&2; \
 		$(MAKE) --no-print-directory $(VENV)/installed; }
 	@$(VENV)/bin/fedbus demo $(ARGS)
+
+scenario:       ## Run the main job with ViT-base, up to its report. Takes PHOTOS=folder, LABELLER=openai and USERS=10.
+	@sh .ci/scenario.sh $(ARGS)
 
 EXAMPLES := $(basename $(notdir $(wildcard docs/examples/*.md)))
 example: setup-dev  ## Do what a page of docs/examples says: make example NAME=logistic_regression.

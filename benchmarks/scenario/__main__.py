@@ -6,12 +6,9 @@ on two cores. Later runs with any settings take a minute.
 
 The benchmark prints the share of photos whose prediction agrees with the label: of the users' own photos, and of the
 held-out ones. "Lost" are the photos that the base model predicted right, and the newest model predicts wrong.
-The labeller gives no label if it is unsure. The last line of a run also counts these photos, with its best guess.
+The labeller gives no label if it is unsure. The last column also counts these photos, with its best guess.
 
-The settings of ``whitened`` were chosen on other photos of the same things (``benchmarks.scenario.photos --seed 1``).
-Only ``server_learning_rate`` was then raised from 0.45 to 0.5 with the default photos in view. On a third set
-(``--seed 2``), the users' photos rose from 68.4 to 85.2 % after round 9 and the held-out ones from 66.8 to 74.1 %, and
-5 of 245 were lost.
+The settings of ``whitened`` were chosen on the photos of the seeds 0 and 1. The default photos here have the seed 3.
 """
 
 from __future__ import annotations
@@ -22,27 +19,54 @@ import shutil
 import tempfile
 import tomllib
 from pathlib import Path
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 import fedbus
-from benchmarks.common import OUT
-from benchmarks.scenario.photos import write_photos
+from benchmarks.scenario.photos import example_photos
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
+from fedbus.agents.core.schemas.setting_list import Settings, tables_merged
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
+from fedbus.agents.tools.cli.demo_choices import ENCODING
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 from fedbus.data.preparing.options import Preparation
 
 LABELLING = LabellingSpec(provider="model", model=EXAMPLE_MODEL)
 HELD_OUT_SHARE = 0.2
+_DEMO = {"encoding": ENCODING, "copy_patches": "half"}
+_UNCHANGED = {"flip": False, "shift": 0, "brightness": 0, "contrast": 0, "per_image": True}
+_UPRIGHT = {"cos": [1 << 16], "sin": [0], "inverse_scale": [1 << 16]}
+VARIANTS: dict[str, dict[str, Any]] = {
+    "demo": {"training": _DEMO},
+    "float32": {"training": {"copy_patches": "half"}},
+    "whole-copies": {},
+    "fedavg": {"strategy": "fedavg"},
+    "one-copy": {"training": {**_DEMO, "augmentations": 1}},
+    # A copy that equals its photo does not change the step. With `augmentations` 0, no right photos would be repeated.
+    "no-copies": {"training": {"encoding": ENCODING, "augmentations": 1, "augmentation": _UNCHANGED | _UPRIGHT}},
+    "no-repetition": {"training": {"encoding": ENCODING, "augmentations": 0}},
+}
+"""The compared settings. The strategy is ``whitened`` unless they name one."""
+
+
+class Agreement(NamedTuple):
+    """The shares of right predictions of two models, and the share of the first one's that the second has lost."""
+
+    before: float
+    after: float
+    lost: float
+
+    def __str__(self) -> str:
+        return f"{self.before:.1%} → {self.after:.1%}, lost {self.lost:.1%}"
 
 
 class Judge:
@@ -57,45 +81,40 @@ class Judge:
         self._scorer = HeldOutScorer(engine, kind, dataset.examples, dataset.labels, classes=classes)
         self._labels = dataset.labels
 
-    def compare(self, base: bytes, newest: bytes) -> str:
+    def compare(self, base: bytes, newest: bytes) -> Agreement:
         """Return the agreement of the models with these parameters, and how many right predictions were lost."""
         before, after = self._is_right(base), self._is_right(newest)
-        lost, right = (before & ~after).sum(), before.sum()
-        agreement = f"{before.mean():.1%} → {after.mean():.1%}"
-        return f"{len(before)} photos, {agreement}, lost {lost} of {right} ({lost / right:.1%})"
+        return Agreement(before.mean(), after.mean(), (before & ~after).sum() / before.sum())
 
     def _is_right(self, parameters: bytes) -> NDArray[np.bool_]:
         outputs = asyncio.run(self._scorer.outputs(np.frombuffer(parameters, "<f4").astype(np.float32)))
         return np.asarray(outputs.argmax(1) == self._labels)
 
 
-def measure(settings: dict[str, object], judges: dict[str, Judge]) -> None:
-    """Simulate one run, and print the agreement after each round and the verdict of each judge."""
-    run = fedbus.simulate({"labelling": LABELLING.model_dump(), **settings})
+def measure(settings: Settings, judges: dict[str, Judge]) -> list[Agreement]:
+    """Simulate one run, and return the verdict of each judge on its newest model."""
+    run = fedbus.simulate({"labelling": LABELLING.model_dump(), "strategy": "whitened", **settings})
     view, objects = run.view, run._bus.objects.contents
-    for name, shares in (("own photos", view.own_accuracy), ("held-out photos", view.held_out_accuracy)):
-        print(f"  {name} by round, %:", *(f"{100 * share:.1f}" for share in shares.values()))
     newest = view.rounds[max(view.rounds)].rules.published
     assert view.started is not None
     assert newest is not None
-    for name, judge in judges.items():
-        print(f"  {name}:", judge.compare(objects[view.started.base_model.sha256], objects[newest.model.sha256]))
+    models = objects[view.started.base_model.sha256], objects[newest.model.sha256]
+    return [judge.compare(*models) for judge in judges.values()]
 
 
 def main() -> None:
-    """Measure each strategy with several seeds."""
+    """Measure each variant with several seeds, and print the means."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--photos", type=Path, help="folder of photos; default: 2,500 made from Debian's packages")
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--rounds", type=int, default=10)
-    parser.add_argument("--strategies", nargs="+", default=["whitened", "fedavg"])
+    parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=list(VARIANTS))
     parser.add_argument("--set", nargs="*", default=[], metavar="NAME=VALUE", help="settings such as training.epochs=2")
     arguments = parser.parse_args()
-    photos = arguments.photos or OUT / "photos"
-    if not photos.exists():
-        write_photos(photos, 2_500)
+    photos = arguments.photos or example_photos(seed=3)
     artifacts = pretrained_artifacts(DEFAULT_MODEL, report=print, stage=print)
     chosen = {"rounds": arguments.rounds, **tomllib.loads("\n".join(arguments.set))}
+    results: dict[str, list[list[Agreement]]] = {name: [] for name in arguments.variants}
     for seed in range(arguments.seeds):
         with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as temporary:
             data, copy = Path(temporary, "data"), Path(temporary, "copy")
@@ -110,9 +129,15 @@ def main() -> None:
                 ),
             }
             sources = {"data": data / USERS, "artifacts": artifacts}
-            for strategy in arguments.strategies:
-                print(f"seed {seed}, {strategy}", flush=True)
-                measure({**chosen, "seed": seed, "strategy": strategy, "sources": sources}, judges)
+            print(f"seed {seed}", *judges, sep=" | ", flush=True)
+            for name, runs in results.items():
+                runs.append(
+                    measure({**tables_merged(VARIANTS[name], chosen), "seed": seed, "sources": sources}, judges)
+                )
+                print(f"  {name}", *runs[-1], sep=" | ", flush=True)
+    print("means")
+    for name, runs in results.items():
+        print(f"  {name}", *(Agreement(*means) for means in np.mean(runs, axis=0)), sep=" | ")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Make photos for the benchmark: things that Tux Paint shows, in front of Debian's wallpapers.
 
-``python -m benchmarks.scenario.photos FOLDER`` needs the packages in ``PACKAGES``. Their pictures are not part of this
-repository. Each photo shows one of about 280 photographed things, at another place, size and angle. ``photos_of``
+``python -m benchmarks.scenario.photos FOLDER`` downloads the packages in ``PACKAGES``, unless they are installed. Each
+photo shows one of 268 photographed things, at another place, size and angle. ``photos_of``
 returns photos as pupils take them in a lesson.
 """
 
@@ -9,15 +9,22 @@ from __future__ import annotations
 
 import argparse
 import io
+import subprocess
+import tempfile
 from functools import cache
 from pathlib import Path
 
 import numpy as np
 from PIL import Image, ImageEnhance, ImageFilter
 
+from benchmarks.common import OUT
+from fedbus.agents.tools.cli.progress_bar import busy_with, progress_bar
+
 PACKAGES = ("tuxpaint-stamps-default", "gnome-backgrounds", "mate-backgrounds", "plasma-workspace-wallpapers")
-THINGS = Path("/usr/share/tuxpaint/stamps")
-WALLPAPERS = (Path("/usr/share/backgrounds"), Path("/usr/share/wallpapers"))
+THINGS = "usr/share/tuxpaint/stamps"
+WALLPAPERS = ("usr/share/backgrounds", "usr/share/wallpapers")
+PHOTOS_OF_A_THING = 9
+"""Least number of photos of each thing. Users can teach a model only those held-out things that they have, too."""
 SHOWN = ("animals", "clothes", "food", "hobbies", "household", "sports", "vehicles")
 """Folders of things of which a model of everyday things knows many."""
 DRAWN = {"cartoon", "dinosaur", "toys"}
@@ -44,21 +51,21 @@ KINDS = {
 
 def things() -> list[Path]:
     """Return the photographed things, each as a picture with a transparent background."""
-    found = (path for folder in SHOWN for path in (THINGS / folder).rglob("*.png"))
-    return _installed(sorted(path for path in found if not DRAWN & set(path.parts)))
+    found = (path for folder in SHOWN for path in (_root() / THINGS / folder).rglob("*.png"))
+    return sorted(path for path in found if not DRAWN & set(path.relative_to(_root()).parts))
 
 
 def objects_of(kind: str) -> list[Path]:
     """Return the different objects of one of the ``KINDS``."""
-    found = (path for pattern in KINDS[kind].split() for path in THINGS.glob(f"{pattern}.png"))
-    return _installed(sorted(path for path in found if not path.stem.endswith("_mirror")))
+    found = (path for pattern in KINDS[kind].split() for path in (_root() / THINGS).glob(f"{pattern}.png"))
+    return sorted(path for path in found if not path.stem.endswith("_mirror"))
 
 
 @cache
 def wallpapers() -> list[Path]:
     """Return the wallpapers that are large enough."""
-    found = (path for folder in WALLPAPERS for path in folder.rglob("*") if path.suffix in (".jpg", ".png"))
-    return _installed(sorted({path.resolve() for path in found if _shorter_side(path) >= SMALLEST}))
+    found = (path for folder in WALLPAPERS for path in (_root() / folder).rglob("*") if path.suffix in (".jpg", ".png"))
+    return sorted({path.resolve() for path in found if path.exists() and _shorter_side(path) >= SMALLEST})
 
 
 def _shorter_side(path: Path) -> int:
@@ -66,10 +73,28 @@ def _shorter_side(path: Path) -> int:
         return min(picture.size)
 
 
-def _installed(pictures: list[Path]) -> list[Path]:
-    if not pictures:
-        raise SystemExit(f"the photos are made from Debian's packages: apt-get install {' '.join(PACKAGES)}")
-    return pictures
+@cache
+def _root() -> Path:
+    """Return the folder with the files of the ``PACKAGES``. Download them if necessary, which needs no root."""
+    unpacked = OUT / "debian"
+    if all(Path("/usr/share/doc", package).exists() for package in PACKAGES):
+        return Path("/")
+    if unpacked.exists():
+        return unpacked
+    OUT.mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=OUT) as folder, busy_with("downloading pictures from Debian, 335 MB"):
+        Path(folder, "lists", "partial").mkdir(parents=True)
+        apt = ["apt-get", "-q", "-o", f"Dir::State::Lists={folder}/lists", "-o", f"Dir::Cache={folder}"]
+        try:
+            for command in (["update"], ["download", *PACKAGES]):
+                subprocess.run([*apt, *command], cwd=folder, check=True, capture_output=True, text=True)
+            for package in Path(folder).glob("*.deb"):
+                subprocess.run(["dpkg-deb", "--extract", package, "files"], cwd=folder, check=True)
+        except (OSError, subprocess.CalledProcessError) as error:
+            reason = getattr(error, "stderr", None) or error
+            advice = "Use your own photos: make scenario PHOTOS=folder"
+            raise SystemExit(f"apt-get cannot download the pictures for example photos: {reason}\n{advice}") from None
+        return Path(folder, "files").rename(unpacked)
 
 
 @cache
@@ -120,12 +145,25 @@ def write_photos(folder: Path, count: int, *, seed: int = 0) -> None:
     """Write ``count`` photos into a folder. Every thing is shown about equally often."""
     random = np.random.default_rng(seed)
     shown, behind = things(), wallpapers()
+    if (most := max(1, count // PHOTOS_OF_A_THING)) < len(shown):
+        shown = [shown[index] for index in random.permutation(len(shown))[:most]]
     folder.mkdir(parents=True, exist_ok=True)
     order = np.concatenate([random.permutation(len(shown)) for _ in range(-(-count // len(shown)))])[:count]
-    for number, index in enumerate(order):
-        picture = photo(shown[index], behind[int(random.integers(len(behind)))], random)
-        picture.save(folder / f"photo-{number:05d}.jpg", quality=90)
-    print(f"{folder}: {count} photos of {len(shown)} things in front of {len(behind)} wallpapers")
+    with progress_bar("making photos", count) as progress:
+        for number, index in enumerate(order):
+            picture = photo(shown[index], behind[int(random.integers(len(behind)))], random)
+            picture.save(folder / f"photo-{number:05d}.jpg", quality=90)
+            progress(number + 1)
+    print(f"made {count} photos of {len(shown)} things in front of {len(behind)} wallpapers")
+
+
+def example_photos(count: int = 2_500, *, seed: int = 0) -> Path:
+    """Return a folder with so many photos. Write it if it is missing."""
+    folder = OUT / f"photos-{count}-{seed}"
+    if not folder.exists():
+        write_photos(folder.with_suffix(".partial"), count, seed=seed)
+        folder.with_suffix(".partial").rename(folder)
+    return folder
 
 
 def main() -> None:

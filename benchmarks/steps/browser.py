@@ -21,11 +21,11 @@ from playwright.sync_api import Error, Page, sync_playwright
 
 from benchmarks.steps.cases import Work
 from benchmarks.steps.contenders import CheckedSteps
-from fedbus.agents.tools.system.chromium import FLAGS, find_chromium
+from fedbus.agents.tools.system.chromium import FLAGS, WIDE_VECTORS, find_chromium
 
 TAB = Path(__file__).parent / "tab"
 _CLIENT = Path(__file__).parents[2] / "browser_client"
-_VITE = _CLIENT / "node_modules" / ".bin" / "vite"
+PROGRAMS = _CLIENT / "node_modules" / ".bin"
 _CASES = "cases"
 _WEBGPU = ("--enable-unsafe-webgpu", "--enable-features=Vulkan")
 GPU = {
@@ -40,8 +40,8 @@ def _modules(folder: Path) -> tuple[str, ...]:
     return tuple(sorted(module.stem.replace("_", "-") for module in folder.glob("*.ts")))
 
 
-ENGINES = _modules(_CLIENT / "src" / "training" / "engines")
-"""Engines of the browser client, named after their modules."""
+ENGINES = tuple(name for name in _modules(_CLIENT / "src" / "training" / "engines") if name.startswith("ort-"))
+"""Engines of the browser client for any model, named after their modules."""
 PEERS = _modules(TAB / "peers")
 """Other libraries with which the engines are compared, named after their modules."""
 
@@ -86,20 +86,26 @@ class _Handler(SimpleHTTPRequestHandler):
 
 
 @contextmanager
-def tab(cases: Path, *, gpu: str = "none") -> Iterator[Page]:
-    """Open a page that can run contenders on the case folders in `cases`. `gpu` is a key of `GPU`."""
+def tab(cases: Path, *, gpu: str = "none", source: Path = TAB, wide_vectors: bool = False) -> Iterator[Page]:
+    """Open a page that can run contenders on the case folders in `cases`. `gpu` is a key of `GPU`.
+
+    `source` is the folder of the page. `wide_vectors` sets the flag that only the demo's Chromium has.
+    """
     cases.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder, sync_playwright() as playwright:
         site = Path(folder)
         # Vite's default loader bundles the configuration and then does not find its imports.
         options = ["--config", "vite.config.ts", "--configLoader", "runner", "--outDir", folder, "--logLevel", "error"]
-        done = subprocess.run([_VITE, "build", *options], cwd=TAB, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            [PROGRAMS / "vite", "build", *options], cwd=source, capture_output=True, text=True, check=False
+        )
         if done.returncode:
             raise RuntimeError(f"the page cannot be built:\n{done.stdout}{done.stderr}")
         (site / _CASES).symlink_to(cases.absolute())
         server = ThreadingHTTPServer(("127.0.0.1", 0), partial(_Handler, directory=folder))
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        flags = [*(flag for flag in FLAGS if flag != "--disable-gpu"), *GPU[gpu]]
+        left_out = ("--disable-gpu", *(() if wide_vectors else (WIDE_VECTORS,)))
+        flags = [*(flag for flag in FLAGS if flag not in left_out), *GPU[gpu]]
         browser = playwright.chromium.launch(
             executable_path=find_chromium(), args=flags, chromium_sandbox=os.geteuid() != 0
         )

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import numpy as np
 import pytest
 import torch
 from PIL import Image
 
-from benchmarks.scenario.photos import THINGS
+from benchmarks.scenario import photos
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.sources.mobilenet import SIDE, MobileNetV3, load_mobilenet, load_weights
@@ -20,6 +22,8 @@ IMAGENET_CLASSES = {
     "animals/mammals/equines/zebra": 340,
     "sports/basketball": 430,
 }
+
+THINGS = Path("/", photos.THINGS)
 
 
 @pytest.mark.large
