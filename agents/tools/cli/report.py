@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
@@ -15,6 +16,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, summary_of, user_results
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
+    Report,
     build_report,
     cost_in_words,
     lowest_users_table,
@@ -65,23 +67,43 @@ async def report(
         await make_report(first.bus, name, out or Path("runs") / name, others=compared)
 
 
-async def make_report(
+@dataclass(frozen=True)
+class SavedReport:
+    """A report and its files.
+
+    Attributes:
+        why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
+    """
+
+    report: Report
+    view: RunView
+    paths: Sequence[Path]
+    why_no_users: str
+
+    @property
+    def lines(self) -> list[str]:
+        """The lines that a command prints about the files."""
+        lines = [str(path) for path in self.paths]
+        if len(lines) == 1:
+            lines.append("report.html was not written, because the dashboard is not built: make setup")
+        return lines
+
+
+async def save_report(
     bus: EventBus,
     run: str,
     out: Path | None,
     *,
     clients: ClientMix | None = None,
     others: Sequence[RunSource] = (),
-    note: str = "",
     users: UserResults | None = None,
-) -> None:
-    """Print the summary of a run, write its report into ``out``, and print the paths.
+) -> SavedReport:
+    """Build the report of a run, and write it into ``out``. Print nothing.
 
     Args:
-        out: folder for the report. Without one, only the summary is printed.
+        out: folder for the report. Without one, no file is written.
         clients: number of started clients of each kind. Without it, the report counts clients that submitted updates.
         others: runs that report.html shows in the same charts.
-        note: text at the end of the summary's caption.
         users: the accuracy for each user, if the events do not suffice for it.
     """
     events = await events_so_far(bus, run)
@@ -101,6 +123,22 @@ async def make_report(
         for other in others:
             runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
         paths = write_report(result, runs, out, result.user_results if is_measured else None)
+    return SavedReport(result, view, paths, reason)
+
+
+async def make_report(
+    bus: EventBus,
+    run: str,
+    out: Path | None,
+    *,
+    clients: ClientMix | None = None,
+    others: Sequence[RunSource] = (),
+    note: str = "",
+    users: UserResults | None = None,
+) -> None:
+    """Call ``save_report``, and print the run's summary and the paths. ``note`` ends the summary's caption."""
+    saved = await save_report(bus, run, out, clients=clients, others=others, users=users)
+    result, view = saved.report, saved.view
     has_rare_classes = print_rare_classes(view)
     console.print(summary_table(result, note=note))
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
@@ -115,12 +153,10 @@ async def make_report(
     if result.user_results is not None:
         console.print(users_table(result.user_results))
         console.print(users_caption(result.user_results), soft_wrap=True)
-    elif reason:
-        console.print(f"no accuracy for each user, because {reason}", soft_wrap=True)
-    for path in paths:
-        console.print(str(path), soft_wrap=True)
-    if len(paths) == 1:
-        console.print("report.html was not written, because the dashboard is not built: make setup")
+    elif saved.why_no_users:
+        console.print(f"no accuracy for each user, because {saved.why_no_users}", soft_wrap=True)
+    for line in saved.lines:
+        console.print(line, soft_wrap=True)
 
 
 def print_rare_classes(view: RunView) -> bool:
