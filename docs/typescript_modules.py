@@ -145,6 +145,10 @@ MODULES = {
         "What the settings of a run mean. Each is named by its path in `run.started`.",
         constants={
             "SETTING_HELP": ("The meaning of each setting.", {each.path: each.help for each in SETTINGS}),
+            "SETTING_KEYS": (
+                "The key in a run file, where it differs.",
+                {each.path: each.key for each in SETTINGS if each.key != each.path},
+            ),
             "DEFAULT_CLIP_NORM": ("The largest norm of an update in a protected run without one.", DEFAULT_CLIP_NORM),
             "LABELLERS_OF": (
                 "The only sources of labels with which a setting has an effect.",

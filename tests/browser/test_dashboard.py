@@ -72,6 +72,29 @@ async def test_why_a_round_was_slow_is_found_in_three_clicks(page: Page) -> None
     await expect(page.locator(".chart")).to_have_count(0)
 
 
+async def test_held_out_accuracy_leads_and_charts_have_numbers(page: Page) -> None:
+    await go(page, f"runs/{RUN}")
+    await expect(page.locator("#subject")).to_contain_text(re.compile("images of 12 users.*Strategy: fedavg"))
+    await expect(page.locator(".figure").first).to_contain_text("accuracy on held-out images")
+    legend = page.locator(".u-legend").first
+    await expect(legend.locator(".u-label")).to_have_text(["round", "held-out images", "base model", "own images"])
+    await expect(legend.locator(".u-value").last).to_have_text("0.0% (round 3)")
+    await expect(legend.locator(".u-marker").nth(2)).to_have_css("border-top-style", "dashed")
+    await expect(page.locator("#classes .change").first).to_have_text(re.compile(r"^\d+ → \d+ of \d+$"))
+    await expect(page.locator("#lowest-users .change").first).to_have_text(re.compile(r"^\d+% → \d+%$"))
+    await expect(page.locator(".histogram b")).to_have_text(["12", "12"])
+
+
+async def test_a_run_without_a_model_is_not_suggested_for_a_comparison(page: Page) -> None:
+    stream, details = a_run()
+    del stream.events[3:]
+    await expect(page.locator("h1")).to_be_visible()
+    await page.evaluate(DROP, list(recording_of(stream, details, "empty")))
+    await expect(page.locator("h1")).to_have_text("empty")
+    await go(page, "compare")
+    await expect(page.get_by_role("link", name=f"Compare the last two runs: {RUN} and other")).to_be_visible()
+
+
 async def test_a_rejected_update_and_its_reason_are_found_by_clicks(page: Page) -> None:
     await go(page, f"runs/{RUN}")
     await page.get_by_role("link", name=f"Round {SLOW}", exact=True).click()
@@ -186,7 +209,10 @@ async def test_a_chart_keeps_its_latest_data_when_the_colour_scheme_changes(page
     await go(page, f"runs/{RUN}/settings")
     await page.get_by_label("Time of the run").press("Home")
     await go(page, f"runs/{RUN}")
-    legend = page.locator(".u-legend").nth(1)
+    legend = page.locator(".u-legend").first
+    await expect(page.locator("#curves")).to_contain_text("no values")
+    await expect(legend).to_have_count(0)
+    await page.get_by_label("Time of the run").click()
     await expect(legend).to_be_visible()
     await page.get_by_role("button", name="Latest", exact=True).click()
     await expect(legend).to_contain_text("83.5%")

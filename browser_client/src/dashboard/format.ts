@@ -88,9 +88,15 @@ export const roundName = (round: number): string => (round === 0 ? 'the base mod
 
 /** Format a change of accuracy, in percentage points, with its sign unless it rounds to zero. */
 export function signedPoints(change: number): string {
-  const size = Math.abs(change).toFixed(1);
+  const size = rounded(Math.abs(change), 1);
   return Number(size) === 0 ? size : `${change > 0 ? '+' : '−'}${size}`;
 }
+
+/** Format two accuracies: "4% → 66%". With the number of examples, count the right ones instead: "0 → 2 of 2". */
+export const changeText = (before: number, after: number, examples: number | null): string =>
+  examples === null
+    ? `${percent(before)} → ${percent(after)}`
+    : `${Math.round(before * examples)} → ${Math.round(after * examples)} of ${examples}`;
 
 /** The states of a user in a round, in their usual order. After `rejected`, a later update can still be accepted. */
 export const USER_STATES = [

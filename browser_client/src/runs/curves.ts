@@ -26,7 +26,7 @@ export function ownCurve(view: RunView, axis: XAxis): [number, number][] {
 
 function curveOf(view: RunView, axis: XAxis, valueOf: (round: number) => number | null): [number, number][] {
   const rounds = [...view.rounds.values()].sort((a, b) => a.round - b.round);
-  const start = rounds[0]?.started_at ?? null;
+  const start = rounds[0]?.labelled_at ?? rounds[0]?.started_at ?? null;
   const models = rounds.map(({ round, published_at }) => [round, secondsBetween(start, published_at)] as const);
   return [[0, 0] as const, ...models].flatMap(([round, seconds]) => {
     const x = axis === 'round' ? round : seconds;

@@ -26,7 +26,10 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   const inRound = roundLeft(newest, now, clients);
   if (finished === undefined) return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
   const begun = (secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0) - newest.paused_s;
-  const usual = Math.min(roundSeconds(finished)! - finished.paused_s, begun + (inRound ?? Infinity));
+  const usual = Math.min(
+    secondsBetween(finished.started_at, finished.published_at)! - finished.paused_s,
+    begun + (inRound ?? Infinity),
+  );
   const rest = roundSeconds(newest) !== null ? 0 : (inRound ?? Math.max(0, usual - begun));
   return { round: inRound, run: rest + usual * (view.rounds_planned - newest.round) };
 }

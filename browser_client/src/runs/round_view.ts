@@ -50,6 +50,8 @@ export interface TaskView {
 export interface RoundView {
   readonly round: number;
   started_at: string | null;
+  /** When the last labels arrived, if the round had to wait for them. */
+  labelled_at: string | null;
   planned_at: string | null;
   readonly extended_at: string[];
   ended_at: string | null;
@@ -121,6 +123,7 @@ export function newRoundView(
   return {
     round,
     started_at: null,
+    labelled_at: null,
     planned_at: null,
     extended_at: [],
     ended_at: null,

@@ -181,9 +181,12 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
     case 'fedbus.run.finished':
       Object.assign(view, { status: event.data.status, reason: event.data.reason, finished_at: time });
       break;
-    case 'fedbus.images.labelled':
+    case 'fedbus.images.labelled': {
+      const first = view.rounds.get(1);
+      if (first?.planned_at === null) first.labelled_at = time;
       view.labelled.add(event.data.user);
       break;
+    }
     case 'fedbus.model.evaluated':
       if (view.base === null) {
         view.base = event.data.base;

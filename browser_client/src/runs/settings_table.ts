@@ -1,5 +1,5 @@
 /** Flatten a run's settings into a table, and compare the settings of several runs. */
-import { DEFAULT_CLIP_NORM, LABELLERS_OF, SETTING_HELP } from '../schemas/generated/settings';
+import { DEFAULT_CLIP_NORM, LABELLERS_OF, SETTING_HELP, SETTING_KEYS } from '../schemas/generated/settings';
 import type { Progress, Simulated } from '../schemas/generated/events';
 import type { Ref } from '../schemas/generated/protocol';
 
@@ -22,6 +22,10 @@ export function flatten(config: unknown, prefix = ''): Map<string, string> {
 
 const helpTexts = new Map<string, string>(Object.entries(SETTING_HELP));
 const labellersOf = new Map<string, readonly string[]>(Object.entries(LABELLERS_OF));
+const keys = new Map<string, string>(Object.entries(SETTING_KEYS));
+
+/** Return the documented key of a setting. Events keep earlier names. */
+export const keyOf = (path: string): string => keys.get(path) ?? path;
 
 /** Return what a setting with this value means, or an empty text for a row that users cannot set. */
 export function meaningOf(name: string, value: string): string {

@@ -2,13 +2,25 @@
 import { formatSeconds } from './durations';
 import { isCounted, isMasked, type RoundView, type TaskView } from './round_view';
 
-/** The stages of a round, in order. */
-export const STAGES = ['planning', 'training', 'helpers', 'aggregation', 'evaluation'] as const;
+/** The stages of a round, in order. `updates` replaces `waiting` and `training` if the clients report no times. */
+export const STAGES = [
+  'labelling',
+  'planning',
+  'waiting',
+  'training',
+  'updates',
+  'helpers',
+  'aggregation',
+  'evaluation',
+] as const;
 export type Stage = (typeof STAGES)[number];
 
 const ACTIVITIES: Readonly<Record<Stage, string>> = {
+  labelling: 'labelling the examples',
   planning: 'planning the round',
-  training: 'waiting for updates',
+  waiting: 'waiting for clients to connect, load and upload',
+  training: 'predicting and training',
+  updates: 'waiting for updates',
   helpers: 'waiting for the helpers',
   aggregation: 'aggregating the updates',
   evaluation: 'evaluating the new model',
@@ -24,8 +36,9 @@ export function secondsBetween(from: string | null, to: string | null): number |
 /** Return the fraction of a millisecond that `Date` drops. Sums over short rounds would differ from those of Python. */
 const belowMs = (time: string): number => Number(`0.${/\.\d{3}(\d+)/.exec(time)?.[1] ?? 0}`);
 
-/** Return the seconds from the round's start to its new model, or null while there is none. */
-export const roundSeconds = (round: RoundView): number | null => secondsBetween(round.started_at, round.published_at);
+/** Return the seconds from the round's start to its new model without labelling, or null while there is none. */
+export const roundSeconds = (round: RoundView): number | null =>
+  secondsBetween(round.labelled_at ?? round.started_at, round.published_at);
 
 /** Return the median of `roundSeconds`, or null if no round has a model. */
 export const usualSeconds = (rounds: Iterable<RoundView>): number | null =>
@@ -35,13 +48,31 @@ export const usualSeconds = (rounds: Iterable<RoundView>): number | null =>
 export function secondsByStage(round: RoundView): Readonly<Record<Stage, number | null>> {
   const unmasked = round.summed_at.size === round.helpers.length ? [...round.summed_at.values()].at(-1) : undefined;
   const hasHelpers = isMasked(round) && round.closed_at !== null;
+  const open = secondsBetween(round.planned_at, hasHelpers ? round.closed_at : round.ended_at);
+  const training = open === null ? null : computingSeconds(round) || null;
   return {
-    planning: secondsBetween(round.started_at, round.planned_at),
-    training: secondsBetween(round.planned_at, hasHelpers ? round.closed_at : round.ended_at),
+    labelling: secondsBetween(round.started_at, round.labelled_at),
+    planning: secondsBetween(round.labelled_at ?? round.started_at, round.planned_at),
+    waiting: training === null ? null : Math.max(0, open! - training),
+    training,
+    updates: training === null ? open : null,
     helpers: hasHelpers ? secondsBetween(round.closed_at, unmasked ?? (round.failed ? round.ended_at : null)) : null,
     aggregation: secondsBetween(unmasked ?? round.ended_at, round.published_at),
     evaluation: secondsBetween(round.published_at, round.evaluated_at),
   };
+}
+
+/** Return the seconds of an ended round in which at least one client predicted or trained. */
+function computingSeconds({ tasks, planned_at, ended_at }: RoundView): number {
+  const spans = [...tasks.values()]
+    .filter(({ submitted_at }) => submitted_at !== null)
+    .map((task) => [computationStart(task)!, Math.min(Date.parse(task.submitted_at!), Date.parse(ended_at!))] as const);
+  let [sum, reached] = [0, Date.parse(planned_at!)];
+  for (const [from, to] of spans.sort(([a], [b]) => a - b)) {
+    sum += Math.max(0, to - Math.max(from, reached));
+    reached = Math.max(reached, to);
+  }
+  return sum / 1000;
 }
 
 /**
@@ -79,7 +110,7 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
   const seconds = roundSeconds(round);
   if (seconds === null) return [];
   const usual = usualSeconds(others);
-  const took = `Round ${round.round} took ${formatSeconds(seconds)}`;
+  const took = `Round ${round.round} took ${formatSeconds(seconds)}${round.labelled_at === null ? '' : ' after the labelling'}`;
   const sentences = [
     usual === null
       ? `${took}.`
@@ -115,13 +146,13 @@ function aboutLastUpdate(task: TaskView, isBlank: boolean): readonly string[] {
     : [sentence, `An earlier update for ${task.user} was rejected (${task.code}).`];
 }
 
-/** Return the stage that exceeds its median in `others` the most. Evaluation is not part of `roundSeconds`. */
+/** Return the stage that exceeds its median in `others` the most. The first and last are not in `roundSeconds`. */
 function longestStage(round: RoundView, others: readonly RoundView[]): Stage | null {
   const own = secondsByStage(round);
   const usual = others.map(secondsByStage);
   let longest: Stage | null = null;
   let most = 0;
-  for (const stage of STAGES.slice(0, -1)) {
+  for (const stage of STAGES.slice(1, -1)) {
     const excess = (own[stage] ?? 0) - (median(usual.flatMap((seconds) => seconds[stage] ?? [])) ?? 0);
     if (excess > most) [longest, most] = [stage, excess];
   }

@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest';
 import {
+  changeText,
   ageOf,
   asSentence,
   byteSize,
@@ -225,4 +226,12 @@ test('counts, durations, lists, changes and sizes are formatted', () => {
   expect(asSentence('the gateway is starting')).toBe('The gateway is starting.');
   expect(asSentence('The gateway does not answer.')).toBe('The gateway does not answer.');
   expect([byteSize(1_500), byteSize(35_368), byteSize(2_500_000)]).toEqual(['1.5 kB', '35 kB', '2.5 MB']);
+});
+
+test('a gain is rounded as in the terminal', () => {
+  expect([81.25, -81.75].map(signedPoints)).toEqual(['+81.2', '−81.8']);
+});
+
+test('a change has percentages, or counts of few examples', () => {
+  expect([changeText(0.04, 0.66, null), changeText(0, 1, 2)]).toEqual(['4% → 66%', '0 → 2 of 2']);
 });

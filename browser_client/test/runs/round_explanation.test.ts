@@ -42,7 +42,10 @@ test('the duration of a round is divided into stages', () => {
   expect(roundSeconds(round)).toBe(4.5);
   expect(secondsByStage(round)).toEqual({
     planning: 0.5,
-    training: 3.5,
+    labelling: null,
+    waiting: 1.5,
+    training: 2,
+    updates: null,
     helpers: null,
     aggregation: 0.5,
     evaluation: 0.5,
@@ -50,10 +53,29 @@ test('the duration of a round is divided into stages', () => {
   expect(computationStart(round.tasks.get('u1')!)).toBe(Date.parse(at(3)));
 });
 
+test('the time before a late client is waiting, and clients that compute together count once', () => {
+  expect(secondsByStage(roundOf(1, [48.5, 49]))).toMatchObject({ waiting: 47, training: 1.5 });
+});
+
+test('without times of the clients, waiting and training are one stage', () => {
+  const round = roundOf(1, [4]);
+  Object.assign(round.tasks.get('u0')!, { predict_s: 0, train_s: 0 });
+  expect(secondsByStage(round)).toMatchObject({ waiting: null, training: null, updates: 3.5 });
+});
+
+test('labelling has its own stage, which is no part of the round', () => {
+  const round = Object.assign(roundOf(1, [2, 4]), { started_at: at(-60), labelled_at: at(0) });
+  expect(secondsByStage(round)).toMatchObject({ labelling: 60, planning: 0.5 });
+  expect(explainRound(round, []).slice(0, 2)).toEqual([
+    'Round 1 took 4.5 s after the labelling.',
+    'Most of the time was spent predicting and training.',
+  ]);
+});
+
 test('a slow round is explained by its longest stage and its last update', () => {
   const sentences = explainRound(roundOf(3, [2, 20]), [roundOf(1, [2, 4]), roundOf(2, [2, 4])]);
   expect(sentences[0]).toBe('Round 3 took 21 s, 4.6 times as long as usual (median of the other rounds: 4.5 s).');
-  expect(sentences[1]).toBe('Most of the extra time was spent waiting for updates.');
+  expect(sentences[1]).toBe('Most of the extra time was spent waiting for clients to connect, load and upload.');
   expect(sentences[2]).toBe(
     'The last update was the one for u1. The task waited 19 s for a free client, then tab-2 computed for 1.0 s.',
   );
@@ -63,7 +85,7 @@ test('a round of usual duration is explained by its own longest stage', () => {
   const [quick, usual] = [roundOf(3, [2, 3]), roundOf(1, [2, 9])];
   // Its aggregation was slower than in other rounds, but still took less time than its training.
   Object.assign(quick, { published_at: at(4) });
-  expect(explainRound(quick, [usual])[1]).toBe('Most of the time was spent waiting for updates.');
+  expect(explainRound(quick, [usual])[1]).toBe('Most of the time was spent predicting and training.');
 });
 
 test('the explanation mentions fewer clients than usual and an extended deadline', () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { meaningOf } from '../../src/runs/settings_table';
+import { keyOf, meaningOf } from '../../src/runs/settings_table';
 
 test('settings of training methods are explained, also by their value', () => {
   expect(meaningOf('training.proximal', '0.1')).toMatch('FedProx');
@@ -13,4 +13,8 @@ test.each([
   ['constructor', ''],
 ])('%s = %s has no explanation', (name, value) => {
   expect(meaningOf(name, value)).toBe('');
+});
+
+test('a setting is listed under its documented key', () => {
+  expect(['images_per_user', 'rounds'].map(keyOf)).toEqual(['examples_per_user', 'rounds']);
 });

@@ -35,6 +35,7 @@ const PROTECTED = ['helpers', 'closed_at', 'checked_at', 'summed_at', 'clip_norm
 const roundJson = (round: RoundView): object => ({
   ...without(
     round,
+    'labelled_at',
     'sequences',
     'excluded',
     'failed',

@@ -148,12 +148,15 @@ export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
   const { value: manifest } = useManifest(run);
   if (manifest === null) return null;
   const { name, model } = manifest;
+  const classes = shortList(model.classes.map(displayName));
   return (
     <p id="sources">
       The model <b>{name}</b> is trained on the data of {quantity(run.playback.view.users, 'users')}.{' '}
-      {'tokens' in model
-        ? `It predicts the next token of a text, out of ${counted(model.classes.length)} tokens.`
-        : `Its classes are: ${shortList(model.classes.map(displayName))}.`}
+      {'vocabulary' in model
+        ? `It sorts texts into ${counted(model.classes.length)} classes: ${classes}.`
+        : 'tokens' in model
+          ? `It predicts the next token of a text, out of ${counted(model.classes.length)} tokens.`
+          : `Its classes are: ${classes}.`}
     </p>
   );
 }

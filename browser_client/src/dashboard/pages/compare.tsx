@@ -6,14 +6,14 @@ import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/
 import { type ClassMeasure, measureOf, valueIn } from '../../runs/criterion';
 import { modelCurve, type XAxis } from '../../runs/curves';
 import { displayName, formatPoints } from '../../runs/details';
-import type { RunView } from '../../runs/run_view';
-import { differences, settingsOf, shortDigest } from '../../runs/settings_table';
+import { roundsDone, type RunView } from '../../runs/run_view';
+import { differences, keyOf, settingsOf, shortDigest } from '../../runs/settings_table';
 import { duration, formatSeconds } from '../../runs/durations';
 import { roundSeconds, usualSeconds } from '../../runs/timing';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
-import { CLASS_MEASURES, DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { CLASS_MEASURES, DEFAULT_CRITERION, FEW } from '../../schemas/generated/results';
 import { runStartOf, useDetails, useModel } from '../context';
-import { capital, counted, megabytes, percent, roundName, roundsText, toDecimals } from '../format';
+import { capital, changeText, counted, megabytes, percent, roundName, roundsText, toDecimals } from '../format';
 import { criteriaOf, metricBy, metricOf, sharedName, sharedText } from '../metric';
 import { isMissing, type OpenRun } from '../model';
 import { AxisChoice, type Curve, LineChart, useCriterion } from '../parts/charts';
@@ -78,9 +78,13 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
   );
 }
 
-/** A link that fills the comparison up to two runs, with the latest ones. */
+/** A link that fills the comparison up to two runs, with the latest ones that have trained a model. */
 function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null {
-  const others = useModel().comparable.filter((name) => !shown.includes(name));
+  const model = useModel();
+  const models = new Map(model.runList?.map((line) => [line.run, line.models]));
+  const others = model.comparable.filter(
+    (name) => !shown.includes(name) && (models.get(name) ?? roundsDone(model.run(name).playback.view)) > 0,
+  );
   const added = others.slice(shown.length - 2);
   const runs = [...shown, ...added];
   if (runs.length < 2) return null;
@@ -157,7 +161,7 @@ function Comparison({ names, runs }: Compared): JSX.Element {
               label="Settings that differ"
               first="Setting"
               names={names}
-              rows={settings.map(({ name, values }) => [name, values.map(textOf)])}
+              rows={settings.map(({ name, values }) => [keyOf(name), values.map(textOf)])}
             />
           )}
         </Card>
@@ -281,6 +285,8 @@ function ByClass({ names, runs, measure }: Compared & { measure: ClassMeasure | 
       (model) => model[at]!.find((each) => each.name === name)?.[measure ?? 'recall'] ?? null,
     ) as [number | null, number | null];
     if (before === null || after === null) return '–';
+    const { examples } = latest[at]!.find((each) => each.name === name)!;
+    if (measure === null && examples < FEW) return changeText(before, after, examples);
     const [auc, gained] = [metricBy('auc', DEFAULT_KIND), after - before];
     return (
       <>

@@ -16,7 +16,7 @@ import {
 import { measuresOwn, ownAccuracyByRound, roundsNeeded } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
 import { formatSeconds } from '../../runs/durations';
-import { computationStart, explainRound, secondsBetween, secondsByStage, STAGES } from '../../runs/timing';
+import { computationStart, explainRound, secondsBetween, secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
 import { ageOf, learningRateText, megabytes, quantity, stateOf, toSignificant } from '../format';
 import { errorText, furtherCriterion, metricBy, metricOf, thingsOf } from '../metric';
@@ -41,6 +41,8 @@ const PHASE_TEXTS: Readonly<Record<Phase, string>> = {
   evaluated: 'evaluated',
   failed: 'failed',
 };
+
+const STAGE_NAMES: Partial<Record<Stage, string>> = { waiting: 'waiting for clients', updates: 'waiting and training' };
 
 export function RoundPage({ run, number }: { run: OpenRun; number: number }): JSX.Element {
   const model = useModel();
@@ -83,7 +85,13 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
             before={valueIn(before, further, view.best_by)}
           />
         )}
-        {measuresOwn(view) && (
+        <Change
+          metric={metric}
+          label={`${metric.name} on held-out ${things} after this round`}
+          value={round.score?.accuracy}
+          before={before?.accuracy}
+        />
+        {own.has(number) && (
           <Change
             metric={metric}
             label={`${metric.name} on own ${things} after this round`}
@@ -91,12 +99,6 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
             before={own.get(number - 1)}
           />
         )}
-        <Change
-          metric={metric}
-          label={`${metric.name} on held-out ${things} after this round`}
-          value={round.score?.accuracy}
-          before={before?.accuracy}
-        />
         {measuresOwn(view) && <Figure value={round.mismatched_images} label={`own ${things} misclassified before`} />}
         {!metric.hasClasses && (
           <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
@@ -194,7 +196,7 @@ function StageDurations({ round }: { round: RoundView }): JSX.Element | null {
       <ul class="key">
         {finished.map(([name, stageSeconds]) => (
           <li key={name} data-part={name}>
-            {name} {formatSeconds(stageSeconds)}
+            {STAGE_NAMES[name] ?? name} {formatSeconds(stageSeconds)}
           </li>
         ))}
       </ul>

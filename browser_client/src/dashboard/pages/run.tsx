@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { bestRound, scoredRounds } from '../../runs/best';
 import { valueIn } from '../../runs/criterion';
+import { displayName } from '../../runs/details';
 import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
 import {
   accuracyByRound,
@@ -15,9 +16,11 @@ import {
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { absentHelpers } from '../../runs/privacy';
 import { timeLeft } from '../../runs/pace';
+import { settingsOf } from '../../runs/settings_table';
 import { roundSeconds } from '../../runs/timing';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
-import { useDetails, useModel, useRunName, useSections } from '../context';
+import { NEXT_TOKEN } from '../../schemas/generated/results';
+import { runStartOf, useDetails, useManifest, useModel, useRunName, useSections } from '../context';
 import {
   asSentence,
   capital,
@@ -26,8 +29,10 @@ import {
   endReason,
   megabytes,
   NONE,
+  percent,
   quantity,
   runTime,
+  shortList,
   statusText,
   toDecimals,
 } from '../format';
@@ -48,6 +53,8 @@ import { EventList } from './events';
 const LATEST_EVENTS = 8;
 /** Number of rounds on a page of their table. A keyboard has to pass the link of each. */
 const ROUNDS_PER_PAGE = 10;
+/** With more classes than this, the first few say nothing about the data. */
+const MAX_NAMED = 100;
 
 export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
@@ -60,6 +67,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   return (
     <>
       <RunHeading run={run} />
+      <Subject run={run} />
       <Ended view={view} />
       <div class="overview">
         <Headline view={view} details={details} />
@@ -142,6 +150,36 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
         {run.feed !== null && run.playback.isLive && <ManageRun run={run} />}
       </span>
     </Heading>
+  );
+}
+
+/** Name the model, the data, the source of the labels and the strategy. */
+function Subject({ run }: { run: OpenRun }): JSX.Element {
+  const { kind, users } = run.playback.view;
+  const { value: manifest } = useManifest(run);
+  const settings = settingsOf(runStartOf(run));
+  const classes = metricOf(kind).hasClasses && kind !== NEXT_TOKEN ? manifest?.model.classes : undefined;
+  const names =
+    classes &&
+    (classes.length > MAX_NAMED ? `${counted(classes.length)} classes` : shortList(classes.map(displayName), 3));
+  const noise = Number(settings.get('labelling.error_rate') ?? 0);
+  const facts = {
+    Model: manifest?.name ?? NONE,
+    Data: `${thingsOf(kind)} of ${quantity(users, 'users')}${names ? ` (${names})` : ''}`,
+    Labels: noise > 0 ? `${percent(noise)} wrong on purpose` : settings.get('labelling.model'),
+    Strategy: settings.get('strategy'),
+  };
+  return (
+    <p class="lead subject-line" id="subject">
+      {Object.entries(facts).map(
+        ([name, value]) =>
+          value && (
+            <span key={name}>
+              {name}: <ExternalText>{value}</ExternalText>
+            </span>
+          ),
+      )}
+    </p>
   );
 }
 
@@ -258,10 +296,6 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const head = [
     'Round',
     further !== null && capital(metricBy(further, view.kind).name),
-    measuresOwn(view) && {
-      text: `Own ${things}`,
-      title: `Accuracy on the users' own ${things}. The next round measures it.`,
-    },
     hasClasses
       ? {
           text: (
@@ -272,6 +306,10 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
           title: `Accuracy on held-out ${things}`,
         }
       : capital(metric.name),
+    measuresOwn(view) && {
+      text: `Own ${things}`,
+      title: `Accuracy on the users' own ${things}. The next round measures it.`,
+    },
     !hasClasses && { text: 'Mean error', title: 'Mean absolute error on held-out examples, in the unit of the label' },
     hasBackdoor && {
       text: 'Backdoor',
@@ -304,8 +342,8 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
           )}
         </th>
         {further !== null && <td>{metricBy(further, view.kind).text(valueIn(round.score, further, view.best_by))}</td>}
-        {measuresOwn(view) && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
         <td>{round.failed ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
+        {measuresOwn(view) && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
         {!hasClasses && <td>{errorText(round.score?.mean_absolute_error)}</td>}
         {hasBackdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
         <td>{toDecimals(round.score?.loss ?? null, 3)}</td>

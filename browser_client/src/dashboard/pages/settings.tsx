@@ -1,6 +1,6 @@
 /** All settings of a run, and a link to start another run with them. */
 import type { JSX } from 'preact';
-import { meaningOf, settingsOf } from '../../runs/settings_table';
+import { keyOf, meaningOf, settingsOf } from '../../runs/settings_table';
 import { runStartOf, useModel, useRunName } from '../context';
 import type { OpenRun } from '../model';
 import { Card, Heading, Link } from '../parts/elements';
@@ -29,7 +29,7 @@ export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
             {settings.map(([path, value]) => (
               <tr key={path}>
                 <th scope="row">
-                  {path}
+                  {keyOf(path)}
                   {meaningOf(path, value) && <small>{meaningOf(path, value)}</small>}
                 </th>
                 <td>{value}</td>

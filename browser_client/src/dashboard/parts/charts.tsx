@@ -5,7 +5,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
-import { measuresOwn, roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
+import { roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
 import { duration, formatSeconds } from '../../runs/durations';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
@@ -54,7 +54,15 @@ interface Props {
   readonly end?: number | undefined;
 }
 
-export function LineChart(props: Props): JSX.Element {
+/** Draw the curves, or say that they have no points. */
+export const LineChart = (props: Props): JSX.Element =>
+  props.curves.some(({ points }) => points.length > 0) ? (
+    <Plot {...props} />
+  ) : (
+    <p class="lead">{props.title}: no values.</p>
+  );
+
+function Plot(props: Props): JSX.Element {
   const { title, xLabel, curves, format, end } = props;
   const container = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot | null>(null);
@@ -139,7 +147,7 @@ function options({ curves, xLabel, hasSeconds, format }: Props, element: HTMLEle
     height: HEIGHT,
     ms: 1,
     cursor: { points: { size: 8 }, drag: { x: false, y: false } },
-    legend: { live: true },
+    legend: { live: true, markers: { dash: (_, series) => (curves[series - 1]?.dashed ? 'dashed' : 'solid') } },
     hooks: { ready: [showLatest], setData: [showLatest], setLegend: [showLatest] },
     scales: { x: { time: false }, y: { range: (_, low, high) => yRange(low, high) } },
     axes: [
@@ -165,14 +173,20 @@ function options({ curves, xLabel, hasSeconds, format }: Props, element: HTMLEle
         label: xLabel,
         value: (_, x) => (x === null || x === undefined ? '–' : xLabel === 'time' ? formatSeconds(x) : String(x)),
       },
-      ...curves.map(({ name, colour: named, dashed }) => ({
+      ...curves.map(({ name, colour: named, dashed }, at) => ({
         label: name,
         stroke: colour(named),
         width: dashed === true ? 1.5 : 2.5,
         ...(dashed === true ? { dash: [5, 5] } : {}),
         spanGaps: true,
         points: { show: dashed !== true, size: 6, fill: colour(named) },
-        value: (_: uPlot, y: number | null) => (y === null || y === undefined ? '–' : format(y)),
+        value: ({ data, legend }: uPlot, y: number | null) => {
+          if (y !== null && y !== undefined) return format(y);
+          // The accuracy on own examples is one round behind.
+          const before = (legend.idx ?? 0) - 1;
+          const value = xLabel === 'round' ? (data[at + 1]?.[before] ?? null) : null;
+          return value === null ? '–' : `${format(value)} (round ${data[0][before]})`;
+        },
       })),
     ],
   };
@@ -213,29 +227,31 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
   const [criterion, choice] = useCriterion([view]);
   const metric = metricBy(criterion, view.kind);
   const end = axis === 'round' ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
+  const things = thingsOf(view.kind);
   const chart = (
     name: string,
     colour: string,
     format: (value: number) => string,
     points: readonly (readonly [number, number])[],
+    own: Curve['points'] = [],
   ) => {
     // Repeat the base model's value at every point, so that the legend always shows it beside the latest model.
     const all = [...new Set([0, ...points.map(([x]) => x), end ?? 0])];
     const base = points[0]?.[0] === 0 ? all.map((x) => [x, points[0]![1]] as const) : [];
     return (
       <LineChart
-        title={`${name} by ${axis}`}
+        title={`${name}${own.length > 0 ? '' : ` on held-out ${things}`} by ${axis}`}
         xLabel={axis}
         end={end}
         format={format}
         curves={[
-          { name: 'model', colour, points },
+          { name: `held-out ${things}`, colour, points },
           { name: 'base model', colour: 'soft', points: base, dashed: true },
+          ...(own.length > 0 ? [{ name: `own ${things}`, colour: 'good', points: own }] : []),
         ]}
       />
     );
   };
-  const things = thingsOf(view.kind);
   return (
     <Card
       title={`${capital(metric.name)} and loss`}
@@ -247,16 +263,14 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
       }
     >
       <div class="charts" id="curves">
-        {criterion === DEFAULT_CRITERION &&
-          measuresOwn(view) &&
-          chart(`Accuracy on own ${things}`, 'good', metric.text, ownCurve(view, axis))}
         {chart(
-          `${capital(metric.name)} on held-out ${things}`,
+          capital(metric.name),
           'accent',
           metric.text,
           modelCurve(view, axis, criterion),
+          criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [],
         )}
-        {chart(`Loss on held-out ${things}`, 'second', (value) => toDecimals(value, 2), modelCurve(view, axis, 'loss'))}
+        {chart('Loss', 'second', (value) => toDecimals(value, 2), modelCurve(view, axis, 'loss'))}
       </div>
     </Card>
   );

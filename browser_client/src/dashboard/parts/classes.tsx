@@ -16,7 +16,8 @@ import {
   mostFrequent,
   pointsGained,
 } from '../../runs/details';
-import { counted, percent } from '../format';
+import { FEW } from '../../schemas/generated/results';
+import { changeText, counted, percent } from '../format';
 import type { OpenRun } from '../model';
 import { ClassMeasures, MAX_CLASSES } from './class_measures';
 import { Card, Choice, ExternalText } from './elements';
@@ -67,9 +68,18 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   );
 }
 
+/** Return true if a class has so few examples that percentages would mislead. */
+const hasFew = (classes: readonly ClassChange[]): boolean => classes.some(({ examples }) => examples < FEW);
+
 function Changes({ details }: { details: ClassResults }): JSX.Element {
   const all = changes(details);
-  const shown = mostFrequent(all, MAX_CLASSES);
+  const frequent = mostFrequent(all, MAX_CLASSES);
+  const hasCounts = hasFew(frequent);
+  const gain = (change: ClassChange): number =>
+    hasCounts ? Math.round((change.final - change.base) * change.examples) : pointsGained(change);
+  const shown = hasCounts
+    ? [...all].sort((a, b) => Math.abs(gain(b)) - Math.abs(gain(a)) || b.examples - a.examples).slice(0, MAX_CLASSES)
+    : frequent;
   const better = all.filter((change) => pointsGained(change) > 0);
   const worse = all.filter((change) => pointsGained(change) < 0);
   const baseline = majorityBaseline(all);
@@ -80,23 +90,29 @@ function Changes({ details }: { details: ClassResults }): JSX.Element {
         dot the latest model.
         {baseline !== null &&
           ` For comparison: a model that always predicts "${baseline.name}" has an accuracy of ${percent(baseline.share, 1)}.`}
-        {shown.length < all.length && ` The table shows the ${shown.length} most frequent classes.`}
+        {hasCounts && ' The numbers count the held-out examples that each model gets right.'}
+        {shown.length < all.length &&
+          ` The table shows the ${shown.length} ${hasCounts ? 'largest changes' : 'most frequent classes'}.`}
       </p>
       <Table
         class="classes"
         isHeadUnseen
-        head={['Class', 'Accuracy of the base model and the latest model', 'Change in percentage points']}
+        head={[
+          'Class',
+          'Accuracy of the base model and the latest model',
+          hasCounts ? 'Change' : 'Change in percentage points',
+        ]}
       >
-        {[...shown].sort((a, b) => pointsGained(b) - pointsGained(a)).map(classRow)}
+        {[...shown].sort((a, b) => gain(b) - gain(a)).map((change) => classRow(change, hasCounts))}
       </Table>
     </>
   );
 }
 
-function classRow({ index, name, examples, base, final }: ClassChange): JSX.Element {
+function classRow({ index, name, examples, base, final }: ClassChange, hasCounts: boolean): JSX.Element {
   const detail = `${examples} held-out examples`;
   return (
-    <AccuracyRow key={index} before={base} after={final} title={detail} detail={` of ${detail}`}>
+    <AccuracyRow key={index} before={base} after={final} title={detail} examples={hasCounts ? examples : null}>
       <ExternalText>{name}</ExternalText>
     </AccuracyRow>
   );
@@ -116,14 +132,14 @@ interface AccuracyRowProps {
   after: number;
   /** Text that explains the name when the pointer is on it. */
   title: string;
-  /** End of the text that explains the picture. */
-  detail?: string;
+  /** With this number of examples, the row has counts instead of percentages. */
+  examples?: number | null;
   /** The name of the row. */
   children: ComponentChildren;
 }
 
 /** A row of a table with an accuracy before and after a run: a ring and a dot, and a line that connects them. */
-export function AccuracyRow({ before, after, title, detail = '', children }: AccuracyRowProps): JSX.Element {
+export function AccuracyRow({ before, after, title, examples = null, children }: AccuracyRowProps): JSX.Element {
   const tone = after === before ? undefined : after > before ? 'gain' : 'loss';
   const [left, right] = [100 * Math.min(before, after), 100 * Math.max(before, after)];
   return (
@@ -132,21 +148,18 @@ export function AccuracyRow({ before, after, title, detail = '', children }: Acc
         {children}
       </th>
       <td>
-        <span class="unseen">
-          {percent(before)} to {percent(after)}
-        </span>
-        <div
-          class="dumbbell"
-          data-tone={tone}
-          aria-hidden="true"
-          title={`${percent(before, 1)} to ${percent(after, 1)}${detail}`}
-        >
-          <i class="between" style={{ left: `${left}%`, width: `${right - left}%` }} />
-          <i class="before" style={{ left: `${100 * before}%` }} />
-          <i class="after" style={{ left: `${100 * after}%` }} />
+        <div class="change">
+          <div class="dumbbell" data-tone={tone} aria-hidden="true">
+            <i class="between" style={{ left: `${left}%`, width: `${right - left}%` }} />
+            <i class="before" style={{ left: `${100 * before}%` }} />
+            <i class="after" style={{ left: `${100 * after}%` }} />
+          </div>
+          <span>{changeText(before, after, examples)}</span>
         </div>
       </td>
-      <td data-tone={tone}>{formatPoints(100 * (after - before))}</td>
+      <td data-tone={tone}>
+        {formatPoints(examples === null ? 100 * (after - before) : Math.round(examples * (after - before)))}
+      </td>
     </tr>
   );
 }
@@ -155,6 +168,7 @@ export function AccuracyRow({ before, after, title, detail = '', children }: Acc
 export function Confusion({ details, hasClasses }: { details: ClassResults; hasClasses: boolean }): JSX.Element {
   const [model, setModel] = useState<'base' | 'updated'>('updated');
   const shown = mostFrequent(changes(details), MAX_CLASSES);
+  const hasCounts = hasFew(shown);
   const rows = details[model].confusion;
   const title = hasClasses ? 'Confusion matrix' : 'True and estimated values';
   const cell = (truth: ClassChange, { index, name }: ClassChange): JSX.Element => {
@@ -167,7 +181,7 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
         style={{ '--share': share.toFixed(3) }}
         title={`${truth.name} predicted as ${name}: ${count} of ${truth.examples}`}
       >
-        {share >= 0.005 ? Math.round(100 * share) : ''}
+        {hasCounts ? count || '' : share >= 0.005 ? Math.round(100 * share) : ''}
       </td>
     );
   };
@@ -189,7 +203,7 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
         {hasClasses
           ? 'Each row is a true class, each column a predicted class.'
           : 'Each row is a range of true values, each column a range of estimates.'}{' '}
-        Numbers are percentages of the row's held-out examples.
+        Numbers are {hasCounts ? 'counts' : 'percentages'} of the row's held-out examples.
       </p>
       <Table
         label={title}

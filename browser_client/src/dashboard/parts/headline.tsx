@@ -5,7 +5,7 @@ import { leadingClasses, meansOf, type MeasuredClass, measuredClasses, rareClass
 import { type ClassMeasure, merit, valueIn } from '../../runs/criterion';
 import type { ClassResults } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
-import { measuresOwn, ownAccuracyByRound, type RunView } from '../../runs/run_view';
+import { ownAccuracyByRound, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { counted, NONE, quantity, roundName, roundsText } from '../format';
@@ -53,14 +53,6 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
   );
   return (
     <dl class="figures">
-      {isOrdinary && measuresOwn(view) && (
-        <Change
-          metric={metric}
-          label={`${metric.name} on own ${things}${ofModel(ownRound)}`}
-          value={own.get(ownRound ?? 0)}
-          before={ownRound === 0 ? null : own.get(0)}
-        />
-      )}
       {best_by !== DEFAULT_CRITERION && result(best_by)}
       {best_by !== DEFAULT_CRITERION && bestFigure}
       {ofClasses}
@@ -69,6 +61,14 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
         <Figure value={errorText(latest && resultOf(view, latest).mean_absolute_error)} label="mean absolute error" />
       )}
       {best_by === DEFAULT_CRITERION && bestFigure}
+      {isOrdinary && ownRound !== undefined && (
+        <Change
+          metric={metric}
+          label={`${metric.name} on own ${things}${ofModel(ownRound)}`}
+          value={own.get(ownRound)}
+          before={ownRound === 0 ? null : own.get(0)}
+        />
+      )}
       <Figure value={roundsText(view)} label="rounds completed" />
       <Figure value={view.users} label="users" />
       {isOrdinary && view.protection === null && <Figure value={trained} label="training examples processed" />}

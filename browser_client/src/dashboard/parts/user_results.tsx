@@ -25,6 +25,8 @@ const ROWS: readonly (readonly [keyof Distribution & string, string])[] = [
   ['worst_tenth', 'Worst tenth'],
   ['best_tenth', 'Best tenth'],
 ];
+/** Writes 12K for 12,000, which fits above a bar. */
+const COMPACT = new Intl.NumberFormat('en', { notation: 'compact' });
 
 interface Props {
   readonly run: OpenRun;
@@ -118,24 +120,32 @@ function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
 function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
   const [before, after] = [summary.before.histogram, summary.after.histogram];
   const most = Math.max(...before, ...after);
-  const height = (count: number): { height: string } => ({ height: `${(100 * count) / most}%` });
+  const bar = (count: number, kind: string): JSX.Element => (
+    <i class={kind} style={{ height: `${(100 * count) / most}%` }}>
+      {count > 0 && <b>{COMPACT.format(count)}</b>}
+    </i>
+  );
   return (
     <figure class="accuracies">
       <div class="histogram" role="img" aria-label="Number of users by accuracy; the table has the means">
         {after.map((count, at) => (
           <span key={at} title={`${10 * at} to ${10 * (at + 1)}%: ${before[at]} users before, ${count} after`}>
-            <i class="before" style={height(before[at]!)} />
-            <i style={height(count)} />
+            {bar(before[at]!, 'before')}
+            {bar(count, 'after')}
           </span>
         ))}
       </div>
+      <div class="ticks" aria-hidden="true">
+        {[0, 20, 40, 60, 80, 100].map((tick) => (
+          <span key={tick}>{tick}%</span>
+        ))}
+      </div>
       <figcaption>
-        <span>0%</span>
+        <span>Users by accuracy</span>
         <span class="names">
           <span class="before">base model</span>{' '}
           <span class="after">{summary.personal ? 'personal models' : `round ${summary.round}`}</span>
         </span>
-        <span>100%</span>
       </figcaption>
     </figure>
   );

@@ -58,6 +58,9 @@ export const SETTING_HELP = {
   'protection.helper_wait_s': 'Seconds that a closed round waits for its helpers before it fails.',
   'protection.force': 'Start the run even if its noise is too strong for the model to learn.',
 };
+/** The key in a run file, where it differs. */
+export const SETTING_KEYS = { images_per_user: 'examples_per_user', over_norm: 'norm_action',
+  'training.select': 'training.train_on' };
 /** The largest norm of an update in a protected run without one. */
 export const DEFAULT_CLIP_NORM = 0.3;
 /** The only sources of labels with which a setting has an effect. */
