@@ -181,7 +181,8 @@ def keep(name: str, picture: bytes) -> None:
 async def run(page: Page) -> None:
     """Show a finished run."""
     await go(page, "runs/shop")
-    await page.set_viewport_size({"width": WIDTH, "height": 930})
+    await page.set_viewport_size({"width": WIDTH, "height": 1240})
+    await expect(page.locator(".correction canvas[width]")).to_have_count(7)
     await expect(page.locator(".heading .chip")).to_have_text("completed")
 
 

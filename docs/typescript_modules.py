@@ -43,6 +43,7 @@ from fedbus.agents.core.views.user_results import BINS, MOST_LISTED, UserSummary
 from fedbus.agents.gateway.client_paths import ClientInfo
 from fedbus.agents.gateway.data_folder import ID, Entry
 from fedbus.agents.gateway.data_jobs import Report
+from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
 from fedbus.agents.runtime.run_control.settings_form import Field
 from fedbus.agents.tools.analysis.report.text import UNEVEN
@@ -177,6 +178,7 @@ MODULES = {
         reads=[RunLine, Field, ClientInfo],
     ),
     "audit": Module("What an attack has found in a user's update.", reads=[Audit]),
+    "photos": Module("The photos of a run's page.", reads=[Photos]),
     "tables": Module(
         "How the examples of a run were made from a table.",
         constants={
@@ -289,6 +291,8 @@ CHECKS = {
     # The page only shows these codes, so a later version may add others.
     **dict.fromkeys(("AttackSpec.kind", "ColumnSummary.type", "LabellingSpec.provider", "Progress.phase"), "text()"),
     **dict.fromkeys(("RoundClosed.reason", "RoundFailed.code", "UpdateRejected.code"), "text()"),
+    # A client can report a negative class.
+    **dict.fromkeys(("Photo.before", "Photo.after"), "real"),
     # Earlier versions wrote other values here, or none.
     "RunLine.status": "literal(...RUN_STATUSES, 'over')",
     "Manifest.files": "named(optional(Ref))",
@@ -301,6 +305,8 @@ CHECKS = {
     **dict.fromkeys(("Manifest.inputs", "Manifest.outputs"), "list(text(), 2, 2)"),
     **dict.fromkeys(("Resizing.shortest_edge", "SweepEntry.rounds", "Welcome.chunk_bytes"), "integer(1)"),
     **{f"{model}Spec.classes": _CLASSES for model in ("Image", "Text", "TextClassifier", "Vector")},
+    "Correction.images": "list(text(null, 1_000_000))",
+    "Photo.image": "text(null, 1_000_000)",
     "Details.classes": "list(text(), 1)",
     "Distribution.histogram": "list(integer(0), BINS, BINS)",
     "Resizing.whole": "pair(integer(1))",

@@ -21,19 +21,21 @@ from starlette.routing import BaseRoute, Mount, Route, WebSocketRoute, request_r
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.core.client_protocol.access import Grant, Required
 from fedbus.agents.gateway.access import GRANT, aborted_with_token
 from fedbus.agents.gateway.client_package import ClientPackage
 from fedbus.agents.gateway.client_paths import ClientPaths
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.cross_origin import METHODS, PUBLIC_HEADERS, CrossOrigin, OriginRule, is_preflight
 from fedbus.agents.gateway.data_control import DataControl
+from fedbus.agents.gateway.downloads import Downloads, FileName
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.objects import Objects
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.privacy_audits import PrivacyAudits
 from fedbus.agents.gateway.run_control import Handler, RunControl, reporting_errors
+from fedbus.agents.gateway.run_photos import RunPhotos
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.websocket import ClientSocket
 from fedbus.agents.runtime.machine import is_loopback
@@ -289,6 +291,8 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, rout
     run_control = RunControl(driver, data.folder)
     helpers = HelperPaths(driver, stop)
     audits = reporting_errors(PrivacyAudits(driver.bus))
+    photos = reporting_errors(RunPhotos(driver.bus))
+    downloads = Downloads(driver.bus)
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
@@ -334,6 +338,10 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, rout
     def of_helper(path: str, handler: Handler, method: str = "POST") -> Route:
         return Route(f"/helpers/{{helper}}/{path}", guard("help", endpoint(for_helper(handler))), methods=[method])
 
+    def download(role: Required, name: FileName, folder: str = "/runs/{run}") -> Route:
+        # A token for one run is public, so it may not start processes.
+        return Route(f"{folder}/{name}", guard(role, aborted_with_token(partial(downloads.serve, name))))
+
     routes = [
         *Telemetry("gateway", [source], driver.bus).routes(guard=partial(guard, "watch")),
         Route("/me", guard("watch", endpoint(me), one_run=True)),
@@ -356,6 +364,11 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, rout
         Route("/runs/{run}/schema", guard("train", endpoint(schema), one_run=True)),
         Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)), one_run=True)),
         Route("/runs/{run}/rounds/{round:int}/users/{user}/audit", guard("train", endpoint(audits))),
+        Route("/runs/{run}/photos", guard("train", endpoint(photos), one_run=True)),
+        download("train", "model.zip", "/runs/{run}/rounds/{round:int}"),
+        download("watch", "rounds.csv"),
+        download("watch", "report.html"),
+        download("train", "report-with-photos.html"),
         Route("/clients", guard("admin", endpoint(clients))),
         of_helper("runs", helpers.runs, "GET"),
         of_helper("statements", helpers.statement),

@@ -1,12 +1,13 @@
 /** The dashboard as a single file without a gateway. It shows the runs embedded in it, and recordings that are opened. */
 import { render } from 'preact';
 import { App } from './dashboard/app';
-import { Model } from './dashboard/model';
+import { Model, type ReportParts } from './dashboard/model';
 import { hrefOf, parseRoute, runsOf } from './dashboard/route';
 import { hasSweep, openSweptRun, ServedSweep } from './dashboard/served_sweep';
 import { readRecording } from './runs/recording_file';
 import { fromBase64 } from './schemas/bytes';
 import { parseJson } from './schemas/checks';
+import { Photos } from './schemas/generated/photos';
 import { UserSummary } from './schemas/generated/results';
 import './dashboard/style.css';
 
@@ -16,18 +17,23 @@ const model: Model = new Model(null, () => {
   render(<App model={model} />, root);
 });
 
-/** Return the accuracy for each user of the first run, if fedbus measured it for the report. */
-function measuredUsers(): UserSummary | undefined {
-  const script = document.querySelector('script[type="application/fedbus-users"]');
-  if (script === null) return undefined;
-  return parseJson(fromBase64(script.textContent!.trim()), UserSummary, 'the accuracy for each user');
+function reportParts(): ReportParts {
+  const [users, photos, rounds] = ['users', 'photos', 'rounds'].map((name) => {
+    const script = document.querySelector(`script[type="application/fedbus-${name}"]`);
+    return script === null ? undefined : fromBase64(script.textContent!.trim());
+  });
+  return {
+    measured: users && parseJson(users, UserSummary, 'the accuracy for each user'),
+    photos: photos && parseJson(photos, Photos, 'the photos'),
+    table: rounds && new Blob([rounds], { type: 'text/csv' }),
+  };
 }
 
 async function showEmbeddedRuns(): Promise<void> {
   const names: string[] = [];
   for (const script of document.querySelectorAll('script[type="application/fedbus"]')) {
     const recorded = await readRecording(new Blob([fromBase64(script.textContent!.trim())]));
-    model.add(recorded, names.length === 0 ? measuredUsers() : undefined);
+    model.add(recorded, names.length === 0 ? reportParts() : {});
     names.push(recorded.playback.run);
   }
   if (hasSweep()) {

@@ -14,6 +14,7 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, summary_of, user_results
+from fedbus.agents.runtime.photos import Photos, read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
     Report,
@@ -33,13 +34,14 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
     write_report,
 )
-from fedbus.agents.tools.analysis.tables import as_csv, results_table
+from fedbus.agents.tools.analysis.tables import as_csv, results_table, table_of
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output, write_atomically
@@ -57,6 +59,14 @@ async def report(
             help="Add this run or recording to the charts of report.html. Repeat it for several.",
         ),
     ] = None,
+    photos: Annotated[
+        bool,
+        typer.Option(
+            "--photos/--no-photos",
+            help="Show some of the users' photos with their predictions in report.html. Everybody who gets the file "
+            "can see them.",
+        ),
+    ] = False,
 ) -> None:
     """Write report.json and report.html of a run, which may still be running."""
     async with contextlib.AsyncExitStack() as stack:
@@ -64,7 +74,7 @@ async def report(
             await stack.enter_async_context(opened_run(name, command="report")) for name in (run, *(compare or ()))
         ]
         name = first.started.run
-        await make_report(first.bus, name, out or Path("runs") / name, others=compared)
+        await make_report(first.bus, name, out or Path("runs") / name, others=compared, photos=photos)
 
 
 @dataclass(frozen=True)
@@ -73,12 +83,14 @@ class SavedReport:
 
     Attributes:
         why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
+        photos: the photos of report.html, if they were requested for a run with images.
     """
 
     report: Report
     view: RunView
     paths: Sequence[Path]
     why_no_users: str
+    photos: Photos | None
 
     @property
     def lines(self) -> list[str]:
@@ -86,6 +98,10 @@ class SavedReport:
         lines = [str(path) for path in self.paths]
         if len(lines) == 1:
             lines.append("report.html was not written, because the dashboard is not built: make setup")
+        elif self.photos is not None and self.photos.missing:
+            lines.append(f"report.html has no photos, because {self.photos.missing}")
+        elif self.photos is not None and (count := sum(len(group.photos) for group in self.photos.groups)):
+            lines[-1] += f" (contains {count} of the users' photos; fedbus report --no-photos leaves them out)"
         return lines
 
 
@@ -97,6 +113,7 @@ async def save_report(
     clients: ClientMix | None = None,
     others: Sequence[RunSource] = (),
     users: UserResults | None = None,
+    photos: bool = False,
 ) -> SavedReport:
     """Build the report of a run, and write it into ``out``. Print nothing.
 
@@ -105,6 +122,7 @@ async def save_report(
         clients: number of started clients of each kind. Without it, the report counts clients that submitted updates.
         others: runs that report.html shows in the same charts.
         users: the accuracy for each user, if the events do not suffice for it.
+        photos: embed some of the users' photos in report.html, if the run has images.
     """
     events = await events_so_far(bus, run)
     view = RunView.of(events)
@@ -117,13 +135,20 @@ async def save_report(
         except NoUserResultsError as error:
             reason = f"{error.message}: {error.hint}" if error.hint else ""
     result = build_report(view, details, clients=counts, users=users)
-    paths = []
+    paths, shown = [], None
     if out is not None:
+        if photos and view.started is not None and view.started.config.kind == DEFAULT_KIND:
+            shown = await read_photos(bus, view.started)
         runs = [await recorded_to_view(bus, events)]
         for other in others:
             runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
-        paths = write_report(result, runs, out, result.user_results if is_measured else None)
-    return SavedReport(result, view, paths, reason)
+        paths = write_report(result, runs, out, result.user_results if is_measured else None, shown, rounds_csv(view))
+    return SavedReport(result, view, paths, reason, shown)
+
+
+def rounds_csv(view: RunView) -> bytes:
+    """Return the table that a run's page offers for download."""
+    return as_csv(table_of(view, "rounds")).encode()
 
 
 async def make_report(
@@ -135,9 +160,10 @@ async def make_report(
     others: Sequence[RunSource] = (),
     note: str = "",
     users: UserResults | None = None,
+    photos: bool = False,
 ) -> None:
     """Call ``save_report``, and print the run's summary and the paths. ``note`` ends the summary's caption."""
-    saved = await save_report(bus, run, out, clients=clients, others=others, users=users)
+    saved = await save_report(bus, run, out, clients=clients, others=others, users=users, photos=photos)
     result, view = saved.report, saved.view
     has_rare_classes = print_rare_classes(view)
     console.print(summary_table(result, note=note))

@@ -9,6 +9,7 @@ import { readRecording, type RecordedRun } from '../runs/recording_file';
 import { CheckError } from '../schemas/checks';
 import { ROLES } from '../schemas/generated/constants';
 import type { RunLine } from '../schemas/generated/gateway';
+import type { Photos } from '../schemas/generated/photos';
 import type { Ref } from '../schemas/generated/protocol';
 import type { UserSummary } from '../schemas/generated/results';
 import type { Demands } from '../tab/demands';
@@ -32,14 +33,21 @@ const SINGLE_RUN_VIEWS: readonly Route['view'][] = ['run', 'round', 'user', 'aud
 /** Appended to the name of a run from a file if there is a gateway, which may have a run of the same name. */
 export const FILE_SUFFIX = '.file';
 
+/** What a report can contain beside the events of its first run. */
+export interface ReportParts {
+  /** The accuracy for each user at the end of the run. */
+  readonly measured?: UserSummary | undefined;
+  readonly photos?: Photos | undefined;
+  /** The rounds as CSV. */
+  readonly table?: Blob | undefined;
+}
+
 /** A run that is open in the dashboard. `feed` receives its events from the gateway. It is null for a file's run. */
-export interface OpenRun {
+export interface OpenRun extends ReportParts {
   readonly playback: Playback;
   readonly feed: RunFeed | null;
   /** Load an object's bytes. Resolves to null if a file does not contain it. */
   readonly object: (ref: Ref) => Promise<Uint8Array<ArrayBuffer> | null>;
-  /** The accuracy for each user at the end of the run, if a report has it. */
-  readonly measured?: UserSummary;
 }
 
 /** Return true if neither the gateway nor an opened file has this run. */
@@ -162,11 +170,11 @@ export class Model {
   }
 
   /** Add a run from a file and return its name in the dashboard, which differs from all runs of the gateway. */
-  add({ playback, objects }: RecordedRun, measured?: UserSummary): string {
+  add({ playback, objects }: RecordedRun, parts: ReportParts = {}): string {
     const name = this.api === null ? playback.run : `${playback.run}${FILE_SUFFIX}`;
     const object = (ref: Ref): Promise<Uint8Array<ArrayBuffer> | null> =>
       Promise.resolve(objects.get(ref.sha256) ?? null);
-    this.opened.set(name, { playback, feed: null, object, ...(measured && { measured }) });
+    this.opened.set(name, { playback, feed: null, object, ...parts });
     this.#process();
     return name;
   }

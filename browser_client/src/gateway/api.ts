@@ -1,8 +1,8 @@
 /** The gateway's HTTP API: the token's role, the lists of runs and clients, and operator commands. */
 import { authorizedFetch } from '../objects/requests';
-import { type Check, type Checked, integer, list, record, text } from '../schemas/checks';
+import { anything, type Check, type Checked, integer, list, record, text } from '../schemas/checks';
 import { RunLine } from '../schemas/generated/gateway';
-import { isOpen, Me, readAnswer } from './answers';
+import { GatewayError, isOpen, Me, readAnswer } from './answers';
 
 export { GatewayError, type Me } from './answers';
 
@@ -10,6 +10,8 @@ export { GatewayError, type Me } from './answers';
 const QUERY_TIMEOUT_MS = 5_000;
 /** Milliseconds until a command fails. Starting a run takes long if the gateway has to store the run's data first. */
 const COMMAND_TIMEOUT_MS = 120_000;
+/** Milliseconds until a download fails. A model can have hundreds of megabytes. */
+const FILE_TIMEOUT_MS = 3_600_000;
 /** Replaces a proxy's page of HTML for status 413, which the gateway never sends. */
 const TOO_LARGE = 'The proxy refuses requests of this size. Its operator must allow 4 MiB (docs/deployment.md).';
 
@@ -44,6 +46,18 @@ export class GatewayApi {
 
   /** Request a result that the gateway has to compute first. */
   compute = <T>(path: string, check: Check<T>): Promise<T> => this.#request(path, check, {}, COMMAND_TIMEOUT_MS);
+
+  /** Download a file. A link could not send the token. */
+  async file(path: string): Promise<Blob> {
+    const lost = (): never => {
+      throw new GatewayError('unreachable', 'The download failed. Check that the gateway still runs.');
+    };
+    const signal = AbortSignal.timeout(FILE_TIMEOUT_MS);
+    const response = await this.fetchFrom(new URL(path, this.base), { signal }).catch(lost);
+    // This throws the gateway's reason.
+    if (!response.ok) await readAnswer(async () => response, anything, path);
+    return response.blob().catch(lost);
+  }
 
   /** Send a command and return the gateway's response. */
   order<T>(path: string, body: unknown, check: Check<T>): Promise<T> {

@@ -11,6 +11,7 @@ from pathlib import Path
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.views.user_results import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
+from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.tools.analysis.report.build import Report
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -52,7 +53,12 @@ def check_report_outputs(out_dir: Path) -> None:
 
 
 def write_report(
-    report: Report, runs: Sequence[bytes], out_dir: Path, measured: UserSummary | None = None
+    report: Report,
+    runs: Sequence[bytes],
+    out_dir: Path,
+    measured: UserSummary | None = None,
+    photos: Photos | None = None,
+    table: bytes = b"",
 ) -> list[Path]:
     """Write report.json and report.html into ``out_dir``, and return their paths. Create the folder if it is missing.
 
@@ -63,6 +69,8 @@ def write_report(
         runs: recordings from ``recorded_to_view`` of this run and of others to compare it with.
         out_dir: folder for the files.
         measured: the accuracy for each user of the first run, if the page cannot compute it from the events.
+        photos: the photos of the first run.
+        table: its rounds as CSV, which the page offers for download.
 
     Raises:
         OutputTakenError: see ``check_report_outputs``.
@@ -73,16 +81,27 @@ def write_report(
     json_path.write_text(report.model_dump_json(indent=2) + "\n", encoding="utf-8")
     if not VIEWER.is_file():
         return [json_path]
-    page = render_html(VIEWER.read_text(encoding="utf-8"), report.run, runs, measured)
+    page = render_html(VIEWER.read_text(encoding="utf-8"), report.run, runs, measured, photos, table)
     html_path.write_text(page, encoding="utf-8")
     return [json_path, html_path]
 
 
-def render_html(viewer: str, title: str, runs: Sequence[bytes], measured: UserSummary | None = None) -> str:
-    """Return the viewer's HTML with the recordings embedded, and the accuracy for each user of the first run."""
+def render_html(
+    viewer: str,
+    title: str,
+    runs: Sequence[bytes],
+    measured: UserSummary | None = None,
+    photos: Photos | None = None,
+    table: bytes = b"",
+) -> str:
+    """Return the viewer's HTML with the recordings embedded. ``write_report`` describes the other arguments."""
     parts = [("fedbus", run) for run in runs]
     if measured is not None:
         parts.append(("fedbus-users", measured.model_dump_json().encode()))
+    if photos is not None:
+        parts.append(("fedbus-photos", photos.model_dump_json().encode()))
+    if table:
+        parts.append(("fedbus-rounds", table))
     data = "\n".join(
         f'<script type="application/{kind}">{base64.b64encode(part).decode()}</script>' for kind, part in parts
     )

@@ -40,9 +40,11 @@ import { errorText, furtherCriterion, metricBy, metricOf, thingsOf } from '../me
 import type { OpenRun } from '../model';
 import { Curves } from '../parts/charts';
 import { Classes, Confusion } from '../parts/classes';
+import { Downloads } from '../parts/downloads';
 import { Banner, Bar, Card, Chip, ExternalText, Heading, Link, ReservedCards } from '../parts/elements';
 import { Headline } from '../parts/headline';
 import { ManageRun } from '../parts/manage_run';
+import { hasPhotos, RunPhotos } from '../parts/photos';
 import { epsilonText, MaskedChip, Privacy } from '../parts/privacy';
 import { Table, useFirstRows, usePage } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
@@ -72,6 +74,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       <div class="overview">
         <Headline view={view} details={details} />
         {view.protection !== null && <Privacy view={view} protection={view.protection} />}
+        {playback.isLive && hasPhotos(run) && <RunPhotos key={name} run={run} />}
         <div class="columns wide-first">
           {sections > 1 && <Curves view={view} />}
           {sections > 2 && <CurrentRound run={run} round={round} />}
@@ -79,6 +82,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       </div>
       {sections > 3 && (
         <>
+          {view.finished_at !== null && roundsDone(view) > 0 && <Downloads run={run} />}
           <Rounds view={view} />
           {isCompared && details === null && isLoading && <ReservedCards />}
           <div class="columns">

@@ -9,12 +9,14 @@ import { processedLabel } from '../../runs/settings_table';
 import { formatSeconds } from '../../runs/durations';
 import { median, secondsBetween, secondsWaited } from '../../runs/timing';
 import { parseJson } from '../../schemas/checks';
-import { TOKENIZER } from '../../schemas/generated/constants';
+import { FROM_IMAGES, TOKENIZER } from '../../schemas/generated/constants';
 import { BLANK_METRICS, UpdateSubmitted } from '../../schemas/generated/events';
 import type { Manifest } from '../../schemas/generated/manifest';
 import { Task, TaskSpec } from '../../schemas/generated/protocol';
 import { augment } from '../../training/augment';
 import { type Exhibit, taskTypeOf } from '../../training/kind';
+import { crc32 } from '../../training/kinds/image_classification';
+import { sliceImages } from '../../training/safetensors';
 import { selectExamples } from '../../training/selection';
 import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections } from '../context';
 import { ageOf, byteSize, counted, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
@@ -237,7 +239,7 @@ function Examples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmit
   );
 }
 
-/** Show the augmented copies that the client trained on. The task's seed reproduces them exactly. */
+/** Show the augmented copies that the client trained on. They follow from the task's seed, or from the image. */
 function Copies(props: {
   loaded: LoadedTask;
   exhibit: Extract<Exhibit, { pictures: unknown }>;
@@ -247,10 +249,12 @@ function Copies(props: {
   const { loaded, exhibit, index, label } = props;
   const { task, spec } = loaded;
   // For large images, this takes longer than the time between two drawings.
-  const batch = useMemo(
-    () => augment(exhibit.pictures, index, spec.augmentations, task.seed, spec.augmentation),
-    [loaded, index],
-  );
+  const batch = useMemo(() => {
+    const image = sliceImages(exhibit.pictures, index, index + 1);
+    return task.seed === FROM_IMAGES
+      ? augment(image, 0, spec.augmentations, crc32(image.data), spec.augmentation)
+      : augment(exhibit.pictures, index, spec.augmentations, task.seed, spec.augmentation);
+  }, [loaded, index]);
   return (
     <div class="copies" id="copies">
       <h3>One training step: the original and its copies, all labelled “{label}”</h3>

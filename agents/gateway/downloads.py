@@ -1,0 +1,79 @@
+"""Serve the model, the table and the report of a run as files.
+
+Another process writes each file, because the export of a large model takes seconds and gigabytes of memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import sys
+from pathlib import Path
+from typing import Literal
+
+from starlette.responses import FileResponse, PlainTextResponse, Response
+from starlette.types import Receive, Scope, Send
+
+from fedbus.agents.gateway.data_jobs import NICENESS
+from fedbus.bus.client import Bus
+from fedbus.bus.process.files import temporary_folder
+
+FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
+WRITER = "fedbus.agents.tools.cli.write_download"
+"""The program that writes the files. It is in a package that the gateway cannot import."""
+REFUSED, UNKNOWN = 3, 4
+"""Its exit codes for a file that it cannot write, and for an unknown run or round. It prints the reason."""
+WRITING_S = 300.0
+"""Seconds that a request waits for earlier files and for its own."""
+MAX_DOWNLOADS = 4
+"""Most requests at a time. Each has a temporary file until its response ends."""
+
+
+class Downloads:
+    """The endpoints. One process runs at a time."""
+
+    def __init__(self, bus: Bus) -> None:
+        self._bus = bus
+        self._turn = asyncio.Lock()
+        self._places = asyncio.Semaphore(MAX_DOWNLOADS)
+
+    async def serve(self, name: FileName, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request, whose path has the parameter ``run``. That of a model also has ``round``."""
+        if self._places.locked():
+            await _unavailable("the gateway is busy with other downloads; try again")(scope, receive, send)
+            return
+        async with self._places:
+            with temporary_folder("download") as folder:
+                try:
+                    async with asyncio.timeout(WRITING_S), self._turn:
+                        response = await self._written(folder / name, **scope["path_params"])
+                except TimeoutError:
+                    response = _unavailable(f"the file was not ready within {WRITING_S:g} s")
+                await response(scope, receive, send)
+
+    async def _written(self, file: Path, run: str, round: int | None = None) -> Response:
+        settings = self._bus.connection.settings
+        broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
+        order = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file)})
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", WRITER), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
+        )
+        try:
+            with contextlib.suppress(ProcessLookupError):
+                os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
+            reason, _ = await process.communicate(order.encode())
+        finally:
+            if process.returncode is None:
+                process.kill()
+                await process.wait()
+        if process.returncode in (REFUSED, UNKNOWN):
+            return PlainTextResponse(reason, 404 if process.returncode == UNKNOWN else 400)
+        if process.returncode:
+            return PlainTextResponse("the file was not written; check the gateway's log and its free memory\n", 500)
+        return FileResponse(file, filename=f"{run}-{file.name}", headers={"Cache-Control": "no-store"})
+
+
+def _unavailable(reason: str) -> Response:
+    return PlainTextResponse(f"{reason}\n", 503, {"Retry-After": "5"})

@@ -1,0 +1,166 @@
+"""Read the photos that a run's page shows. The gateway serves them, and a report embeds them."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import io
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+
+from fedbus.agents.core.learning.interfaces import Copies
+from fedbus.agents.core.learning.task_types.image_classification import ImageClassification
+from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.predictions import (
+    Compared,
+    Outcome,
+    Predictions,
+    compared,
+    predicted_rounds,
+    predictions_of,
+    varied,
+)
+from fedbus.agents.runtime.run_control.run_lookup import RunModels, find_models
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_specs import ImageSpec
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.interface import EventBus, stored_events
+from fedbus.bus.recording.files import read_document
+from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.subjects import filter_of
+from fedbus.bus.schemas.values import Frozen
+from fedbus.data.user_dataset import decode_examples
+
+MAX_PHOTOS, MAX_BATCH, MAX_SIDE = 12, 8, 224
+"""Most photos of a group, most images of the correction, and their longest side in pixels."""
+MAX_EVENTS, MAX_ROUNDS, MAX_READ_BYTES = 4_000, 5, 256 << 20
+"""Most tasks or updates that are read of a round, most rounds that are tried, and most bytes of examples."""
+GROUPS: tuple[Outcome, ...] = ("corrected", "wrong", "lost")
+
+
+class Photo(Frozen):
+    """A user's photo as JPEG in base64, with its label and the predictions of the base model and the trained one."""
+
+    user: str
+    image: str
+    label: int
+    before: int
+    after: int
+
+
+class PhotoGroup(Frozen):
+    """The number of photos with one outcome, and some of them."""
+
+    outcome: Outcome
+    count: int
+    photos: tuple[Photo, ...]
+
+
+class Correction(Frozen):
+    """A training step of round 1: a photo and the first of its augmented copies, as PNG in base64."""
+
+    photo: Photo
+    copies: int
+    images: tuple[str, ...]
+
+
+class Photos(Frozen):
+    """The `total` photos that the base model and the model of `round` predicted, or else why they are `missing`."""
+
+    missing: str = ""
+    round: int = 0
+    total: int = 0
+    groups: tuple[PhotoGroup, ...] = ()
+    correction: Correction | None = None
+
+
+async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
+    """Return the photos for the best trained model, or for the nearest one whose predictions are known."""
+    if started.config.kind != DEFAULT_KIND:
+        return Photos(missing="the run has no images")
+    if started.config.protection is not None:
+        return Photos(missing="a protected run reports no predictions")
+    models = await find_models(bus, started)
+    if not (rounds := predicted_rounds(models.models, models.scores.values())):
+        return Photos(missing="the predictions of a trained model are known only after two rounds")
+    before = await _predictions(bus, started, models, 0)
+    for number in rounds[:MAX_ROUNDS]:
+        after = await _predictions(bus, started, models, number)
+        if examples := await asyncio.to_thread(compared, before, after):
+            try:
+                return await _with_images(bus, number, examples, before)
+            except ObjectMissingError:
+                return Photos(
+                    missing="the users' examples were not recorded, or were deleted. "
+                    "fedbus record and fedbus simulate keep them with --include all"
+                )
+    return Photos(missing="no image on the server has predictions of both the base model and a trained model")
+
+
+async def _predictions(bus: EventBus, started: RunStarted, models: RunModels, number: int) -> Predictions:
+    events: list[Payload] = []
+    for kind in (TaskAssigned, UpdateSubmitted):
+        end = len(events) + MAX_EVENTS
+        subject = filter_of(kind, run=started.run, round=str(number + 1))
+        async with contextlib.aclosing(stored_events(bus, subject)) as items:
+            async for stored in items:
+                events.append(stored.event.data)
+                if len(events) == end:
+                    break
+    return predictions_of(events, models.models[number].sha256, set(started.attackers))
+
+
+async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared], before: Predictions) -> Photos:
+    spec = await read_document(bus, examples[0].task.spec, TaskSpec)
+    groups = {outcome: varied(each for each in examples if each.outcome == outcome) for outcome in GROUPS}
+    shown = [each for group in groups.values() for each in group[:MAX_PHOTOS]]
+    step = next((each for each in shown if each.outcome != "lost" and _has_trained_copies(each, before, spec)), None)
+    photos, correction, budget = dict[Compared, Photo](), None, MAX_READ_BYTES
+    for shard in dict.fromkeys(each.task.shard for each in shown):
+        if shard.size > budget:
+            continue
+        budget -= shard.size
+        images, _ = await asyncio.to_thread(decode_examples, await bus.objects.get(shard))
+        for each in (each for each in shown if each.task.shard == shard):
+            image = await asyncio.to_thread(_encoded, images[each.at], "JPEG")
+            photo = Photo(user=each.task.user, image=image, label=each.label, before=each.before, after=each.after)
+            photos[each] = photo
+            if each is step:
+                manifest = await read_document(bus, spec.artifacts, ArtifactManifest)
+                batch = await asyncio.to_thread(_batch, images, each, spec, manifest.images)
+                correction = Correction(photo=photo, copies=spec.augmentations, images=batch)
+    filled = tuple(
+        PhotoGroup(outcome=outcome, count=len(group), photos=tuple(filter(None, map(photos.get, group[:MAX_PHOTOS]))))
+        for outcome, group in groups.items()
+    )
+    return Photos(round=number, total=len(examples), groups=filled, correction=correction)
+
+
+def _has_trained_copies(example: Compared, before: Predictions, spec: TaskSpec) -> bool:
+    """Return whether the client trained on copies of all chosen images. A time limit can end its training earlier."""
+    _, metrics = before[example.task.user]
+    chosen = metrics.examples if spec.select == "all" else metrics.mismatched_images
+    has_copies = spec.batch_size is None and spec.augmentations > 0
+    return has_copies and metrics.trained_images >= chosen * (1 + spec.augmentations)
+
+
+def _batch(images: NDArray[np.uint8], example: Compared, spec: TaskSpec, model: ImageSpec) -> tuple[str, ...]:
+    """Return the images of a training step. The clients' own code makes them, so that they cannot differ."""
+    made = next(ImageClassification(model).batches(images, [example.at], example.task, spec)).made
+    inputs = made.make() if isinstance(made, Copies) else made
+    copies = np.rint(255 * (inputs[: MAX_BATCH - 1].transpose(0, 2, 3, 1) * model.std + model.mean)).astype(np.uint8)
+    return tuple(_encoded(image, "PNG") for image in (images[example.at], *copies))
+
+
+def _encoded(pixels: NDArray[np.uint8], form: str) -> str:
+    image, file = Image.fromarray(pixels[..., :3] if pixels.shape[2] >= 3 else pixels[..., 0]), io.BytesIO()
+    image.thumbnail((MAX_SIDE, MAX_SIDE))
+    # The page enlarges small images, and with them the errors of the compression.
+    image.save(file, form, quality=85 if max(image.size) > MAX_SIDE // 2 else 100)
+    return base64.b64encode(file.getvalue()).decode()

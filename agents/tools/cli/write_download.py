@@ -1,0 +1,46 @@
+"""Write a file for ``fedbus.agents.gateway.downloads``, which starts this program and sends it a request as JSON."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from pathlib import Path
+from zipfile import ZipFile
+
+from fedbus.agents.gateway.downloads import REFUSED, UNKNOWN
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, ModelUnknownError, RunUnknownError, find_run
+from fedbus.agents.tools.analysis.model_export import ExportFormat, fetched_model, write_model
+from fedbus.agents.tools.cli.report import rounds_csv, save_report
+from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import FedbusError
+
+
+async def write(broker: BusSettings, run: str, number: int | None, file: Path) -> None:
+    """Write a file, whose name is a ``FileName``. ``number`` is the round of a model."""
+    async with Bus.connect(broker, name="download", wait_s=CONNECT_S, create_streams=False) as bus:
+        started = await find_run(bus, run)
+        if file.suffix == ".zip":
+            async with fetched_model(bus, started, number) as model:
+                paths = await asyncio.to_thread(write_model, model, file.parent, (ExportFormat.ONNX,))
+            with ZipFile(file, "w") as archive:
+                for path in paths:
+                    archive.write(path, path.name)
+                    path.unlink()
+        elif file.suffix == ".csv":
+            await asyncio.to_thread(file.write_bytes, rounds_csv((await save_report(bus, run, None)).view))
+        else:
+            saved = await save_report(bus, run, file.parent, photos=file.name == "report-with-photos.html")
+            if saved.paths[-1].suffix != file.suffix:
+                raise FedbusError(saved.lines[-1])
+            saved.paths[-1].rename(file)
+
+
+if __name__ == "__main__":
+    order = json.load(sys.stdin)
+    try:
+        asyncio.run(write(BusSettings(**order["broker"]), order["run"], order["round"], Path(order["file"])))
+    except FedbusError as error:
+        sys.stdout.write(f"{error.message}{f' ({error.hint})' if error.hint else ''} [{error.code}]\n")
+        sys.exit(UNKNOWN if isinstance(error, RunUnknownError | ModelUnknownError) else REFUSED)

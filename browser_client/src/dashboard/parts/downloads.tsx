@@ -1,0 +1,68 @@
+/** The files of a finished run: its model, its table of rounds and its report. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { bestRound } from '../../runs/best';
+import { roundsDone } from '../../runs/run_view';
+import { messageOf } from '../../training/engine';
+import { useModel } from '../context';
+import { asSentence } from '../format';
+import type { OpenRun } from '../model';
+import { Card, Problem } from './elements';
+import { hasPhotos } from './photos';
+
+/** Milliseconds for which a file is kept. The browser may first ask where to put it. */
+const KEPT_MS = 120_000;
+
+export function Downloads({ run }: { run: OpenRun }): JSX.Element {
+  const model = useModel();
+  const { view } = run.playback;
+  const [busy, setBusy] = useState('');
+  const [problem, setProblem] = useState('');
+  const round = bestRound({ ...view, base: null })?.round ?? roundsDone(view);
+  const isServed = run.feed !== null && model.me?.run === null;
+  const mayTrain = isServed && model.hasRole('train');
+  const save = async (path: string): Promise<void> => {
+    setBusy(path);
+    setProblem('');
+    try {
+      const href = URL.createObjectURL(isServed ? await model.api!.file(`runs/${view.run}/${path}`) : run.table!);
+      const download = `${view.run}-${path.replace(/^rounds\/(\d+)\//, 'round-$1-')}`;
+      Object.assign(document.createElement('a'), { href, download }).click();
+      setTimeout(() => URL.revokeObjectURL(href), KEPT_MS);
+    } catch (error) {
+      setProblem(asSentence(messageOf(error)));
+    }
+    setBusy('');
+  };
+  const button = (label: string, path: string): JSX.Element => (
+    <button type="button" class="quiet" disabled={busy !== ''} onClick={() => void save(path)}>
+      {label}
+    </button>
+  );
+  const buttons = (
+    <div class="tools">
+      <span class="soft" role="status">
+        {busy !== '' && 'Preparing the file …'}
+      </span>
+      {mayTrain && button(`Model of round ${round} (ONNX)`, `rounds/${round}/model.zip`)}
+      {(isServed || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
+      {isServed && button('Report', 'report.html')}
+      {mayTrain && hasPhotos(run) && button('Report with photos', 'report-with-photos.html')}
+    </div>
+  );
+  const name = run.feed === null ? 'RUN' : view.run;
+  return (
+    <Card title="Download" id="downloads" aside={buttons}>
+      <Problem>{problem}</Problem>
+      <p class="lead">
+        <code>{`fedbus model export ${name} --round ${round} -o model`}</code> writes the best trained model.{' '}
+        {!isServed && !run.table && (
+          <>
+            <code>fedbus report {name}</code> writes a report, which offers the table.{' '}
+          </>
+        )}
+        {run.feed === null && "RUN is the run's recording, or its name while fedbus runs."}
+      </p>
+    </Card>
+  );
+}

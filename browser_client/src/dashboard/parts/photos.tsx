@@ -1,0 +1,146 @@
+/** The users' photos that a trained model now gets right, still gets wrong, or has lost, and one correction. */
+import type { JSX } from 'preact';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { displayName } from '../../runs/details';
+import { measuresOwn, roundsDone } from '../../runs/run_view';
+import { fromBase64 } from '../../schemas/bytes';
+import { DEFAULT_KIND } from '../../schemas/generated/constants';
+import { type Correction, type Photo, Photos } from '../../schemas/generated/photos';
+import { useLoaded, useManifest, useModel, useRunName } from '../context';
+import { asSentence, counted, quantity } from '../format';
+import type { OpenRun } from '../model';
+import { Card, Chip, ExternalText, Link } from './elements';
+
+/** Photos of each group that are shown at first. */
+const SHOWN_FIRST = 3;
+/** Least milliseconds between two requests during a run. Rounds can be too short to look at their photos. */
+const REFRESH_MS = 10_000;
+const OUTCOMES = { corrected: 'now right', wrong: 'still wrong', lost: 'lost', right: 'still right' };
+
+/** Return true for a run in which clients predict images. */
+export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.kind === DEFAULT_KIND && measuresOwn(view);
+
+/** Show the photos of a report or of the gateway, or say why there are none. */
+export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
+  const model = useModel();
+  const { view } = run.playback;
+  const [done, isOver] = [roundsDone(view), view.finished_at !== null];
+  const asked = useRef({ done: 0, at: 0 });
+  if (asked.current.done < 2 || model.now() - asked.current.at > REFRESH_MS) asked.current = { done, at: model.now() };
+  const mayAsk = run.feed !== null && model.hasRole('train') && (isOver || done > 1);
+  const { value, problem } = useLoaded(
+    mayAsk ? String(isOver || asked.current.done) : null,
+    () => model.api!.compute(`runs/${view.run}/photos`, Photos),
+    true,
+  );
+  const photos = run.photos ?? value;
+  if (photos?.missing === '') return <Comparison run={run} photos={photos} />;
+  if (mayAsk && photos === null && problem === '') return <div class="card photos-loading" aria-hidden="true" />;
+  if (!isOver && done < 2) return null;
+  return (
+    <p class="card lead" id="no-photos">
+      No photos are shown.{' '}
+      {photos === null && run.feed === null ? (
+        <>
+          <code>fedbus report RUN --photos</code> writes a report with photos and their predictions.
+        </>
+      ) : (
+        asSentence(photos?.missing ?? (problem || "this token does not allow viewing users' data"))
+      )}
+    </p>
+  );
+}
+
+function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Element {
+  const { round, total, groups, correction } = photos;
+  const [isOpen, setOpen] = useState(false);
+  const classes = useManifest(run).value?.model.classes;
+  const nameOf = (index: number): string => displayName(classes?.[index] ?? `class ${index}`);
+  const right = total - groups.reduce((sum, { count }) => sum + count, 0);
+  const contained = groups.flatMap((group) => group.photos).length;
+  const prediction = (of: string, index: number, { label }: Photo): JSX.Element => (
+    <span data-tone={index === label ? 'gain' : 'loss'}>
+      <small>{of}</small> <ExternalText>{nameOf(index)}</ExternalText>
+    </span>
+  );
+  const tools = (
+    <div class="tools">
+      {run.feed === null && contained > 0 && (
+        <Chip kind="file">This file contains {quantity(contained, 'photos')}</Chip>
+      )}
+      {groups.some((group) => group.photos.length > SHOWN_FIRST) && (
+        <button type="button" class="mini" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+          {isOpen ? 'Fewer photos' : 'More photos'}
+        </button>
+      )}
+    </div>
+  );
+  return (
+    <Card title="Before and after training" id="photos" aside={tools}>
+      <p class="lead">
+        The base model and the model of round {round} on {counted(total)} of the users' training photos. A prediction is
+        right if it matches the label, in bold. Both models get {counted(right)} right.
+      </p>
+      <div class="outcomes">
+        {groups.map(({ outcome, count, photos: some }) => (
+          <div key={outcome} data-outcome={outcome}>
+            <h3>
+              <b>{counted(count)}</b> {OUTCOMES[outcome]}
+              {outcome === 'lost' && <small> (right before, now wrong)</small>}
+            </h3>
+            <ol class="gallery">
+              {(isOpen ? some : some.slice(0, SHOWN_FIRST)).map((photo, at) => (
+                <li key={at}>
+                  <Picture image={photo.image} label={`a photo of ${photo.user}`} />
+                  <b>
+                    <ExternalText>{nameOf(photo.label)}</ExternalText>
+                  </b>
+                  {prediction('base', photo.before, photo)}
+                  {prediction(`round ${round}`, photo.after, photo)}
+                </li>
+              ))}
+            </ol>
+          </div>
+        ))}
+      </div>
+      {correction !== null && <Step {...correction} nameOf={nameOf} />}
+    </Card>
+  );
+}
+
+function Step({ photo, copies, images, nameOf }: Correction & { nameOf: (index: number) => string }): JSX.Element {
+  const { user, label, before } = photo;
+  return (
+    <div class="correction">
+      <div>
+        <h3>One correction</h3>
+        <p class="lead">
+          The base model said “<ExternalText>{nameOf(before)}</ExternalText>”, but the label is “
+          <ExternalText>{nameOf(label)}</ExternalText>”. So{' '}
+          <Link to={{ view: 'user', run: useRunName(), round: 1, user }}>{user}</Link> trained on the photo and {copies}{' '}
+          augmented {copies === 1 ? 'copy' : 'copies'} in round 1.
+          {images.length <= copies && ` These are the first ${images.length} images.`}
+        </p>
+      </div>
+      <ol class="gallery">
+        {images.map((image, at) => (
+          <li key={at}>
+            <Picture image={image} label={at === 0 ? 'the original' : `copy ${at}`} />
+          </li>
+        ))}
+      </ol>
+    </div>
+  );
+}
+
+/** Draw an image file that is given in base64. The gateway's content policy forbids `data:` URLs. */
+function Picture({ image, label }: { image: string; label: string }): JSX.Element {
+  const canvas = useRef<HTMLCanvasElement>(null);
+  const { value: bitmap } = useLoaded(image, () => createImageBitmap(new Blob([fromBase64(image)])));
+  useEffect(() => {
+    if (bitmap === null) return;
+    const { width, height } = bitmap;
+    Object.assign(canvas.current!, { width, height }).getContext('2d')!.drawImage(bitmap, 0, 0);
+  }, [bitmap]);
+  return <canvas ref={canvas} role="img" aria-label={label} />;
+}

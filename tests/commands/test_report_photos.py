@@ -1,0 +1,71 @@
+"""Test which photos a report contains, and their limits."""
+
+from __future__ import annotations
+
+import base64
+import io
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from fedbus.agents.core.learning.augment import augment
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.runtime import photos
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.tools.cli.run_source import opened_run
+from fedbus.data.user_dataset import decode_examples
+from tests.commands.conftest import Shell
+from tests.small_data import few_held_out
+
+
+async def simulate(shell: Shell, options: str) -> None:
+    await shell.run("simulate", "--held-out", str(few_held_out()), "--workers", "1", "-o", "run", *options.split())
+
+
+def opened(image: str) -> Image.Image:
+    return Image.open(io.BytesIO(base64.b64decode(image)))
+
+
+async def test_a_report_has_photos_only_on_request_and_within_limits(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await simulate(shell, "--users 4 --rounds 2 --augmentations 8 --include all")
+    for options in ((), ("--photos",)):
+        said = await shell.run("report", "run", "-o", "out", *options)
+        page = (shell.folder / "out" / "report.html").read_text()
+        assert ("of the users' photos" in said) == ('"application/fedbus-photos">' in page) == bool(options)
+
+    async with opened_run(str(shell.folder / "run"), command="test") as source:
+        bus, started = source.bus, source.started
+        shown = await photos.read_photos(bus, started)
+        largest = max(shown.groups, key=lambda group: group.count)
+        assert largest.count > len(largest.photos) == photos.MAX_PHOTOS
+        step = shown.correction
+        assert step is not None
+        tasks = (stored.event.data for stored in await events_so_far(bus, started.run))
+        task = next(each for each in tasks if isinstance(each, TaskAssigned) and each.user == step.photo.user)
+        images, _ = decode_examples(await bus.objects.get(task.shard))
+        batches = augment(images, np.arange(20), copies=8, seed=task.seed, spec=started.config.training.augmentation)
+        pixels = np.stack([np.asarray(opened(image)) for image in step.images])
+        assert any(np.array_equal(pixels, batch[: photos.MAX_BATCH, ..., 0]) for batch in batches)
+
+        for name, limit in {"MAX_SIDE": 27, "MAX_EVENTS": 3, "MAX_READ_BYTES": task.shard.size}.items():
+            monkeypatch.setattr(photos, name, limit)
+        limited = await photos.read_photos(bus, started)
+        kept = [photo for group in limited.groups for photo in group.photos]
+        assert (shown.total, limited.total) == (80, 60)
+        assert len({photo.user for photo in kept}) == 1
+        assert {opened(photo.image).size for photo in kept} == {(27, 27)}
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ("--users 2 --rounds 2", "keep them with --include all"),
+        ("--users 10 --rounds 2 --protect --force --include all", "a protected run reports no predictions"),
+    ],
+)
+async def test_the_command_says_why_a_report_has_no_photos(shell: Shell, options: str, reason: str) -> None:
+    await simulate(shell, f"--examples 4 {options}")
+    assert reason in await shell.run("report", "run", "--photos")

@@ -1,0 +1,48 @@
+"""Test the comparison of two models' predictions."""
+
+from __future__ import annotations
+
+import pytest
+
+from fedbus.agents.core.schemas.events import UpdateSubmitted
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.best import ScoredRound
+from fedbus.agents.core.views.predictions import compared, predicted_rounds, predictions_of, varied
+from tests.builders import ANY_REF, BASE_REF, assigned, submitted
+
+
+def update(user: str, *predictions: int, own: bool = False) -> UpdateSubmitted:
+    plain = submitted(user)
+    metrics = plain.metrics.model_copy(update={"predictions": predictions, "own_examples": own})
+    return plain.model_copy(update={"metrics": metrics})
+
+
+@pytest.mark.parametrize(("best", "expected"), [(2, [2, 3, 1]), (4, [3, 2, 1])])
+def test_the_best_trained_model_comes_first_if_its_predictions_are_known(best: int, expected: list[int]) -> None:
+    scores = [ScoredRound(at, Score(accuracy={0: 0.9, best: 0.8}.get(at, 0.5), loss=1)) for at in range(5)]
+    assert predicted_rounds(range(5), scores) == expected
+    assert predicted_rounds(range(2), scores[:2]) == []
+
+
+def test_labelled_examples_get_an_outcome_and_different_labels_come_first() -> None:
+    task = assigned("a").model_copy(update={"labels": (1, 1, 2, 2, None)})
+    before, after = (
+        predictions_of([task, update("a", *said)], BASE_REF.sha256, ()) for said in ((0, 0, 2, 2, 0), (1, 3, 0, 2, 0))
+    )
+    examples = compared(before, after)
+    assert [each.outcome for each in examples] == ["corrected", "wrong", "lost", "right"]
+    assert [each.at for each in varied(examples)] == [0, 2, 1, 3]
+    assert compared(before, {}) == []
+
+
+def test_only_honest_users_with_examples_on_the_server_are_compared() -> None:
+    events = [
+        *map(assigned, ("plain", "hostile", "visitor", "silent")),
+        assigned("device").model_copy(update={"holder": "token"}),
+        assigned("site").model_copy(update={"shard": ANY_REF.model_copy(update={"bucket": "site-north"})}),
+        *(update(user, 1, 1) for user in ("plain", "hostile", "device", "site")),
+        update("visitor", 1, 1, own=True),
+        update("silent"),
+    ]
+    assert list(predictions_of(events, BASE_REF.sha256, {"hostile"})) == ["plain"]
+    assert predictions_of(events, "another model", ()) == {}
