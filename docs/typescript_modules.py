@@ -43,6 +43,7 @@ from fedbus.agents.core.views.user_results import BINS, MOST_LISTED, UserSummary
 from fedbus.agents.gateway.client_paths import ClientInfo
 from fedbus.agents.gateway.data_folder import ID, Entry
 from fedbus.agents.gateway.data_jobs import Report
+from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
 from fedbus.agents.runtime.run_control.settings_form import Field
 from fedbus.agents.tools.analysis.report.text import UNEVEN
@@ -147,6 +148,10 @@ MODULES = {
         "What the settings of a run mean. Each is named by its path in `run.started`.",
         constants={
             "SETTING_HELP": ("The meaning of each setting.", {each.path: each.help for each in SETTINGS}),
+            "SETTING_KEYS": (
+                "The key in a run file, where it differs.",
+                {each.path: each.key for each in SETTINGS if each.key != each.path},
+            ),
             "DEFAULT_CLIP_NORM": ("The largest norm of an update in a protected run without one.", DEFAULT_CLIP_NORM),
             "LABELLERS_OF": (
                 "The only sources of labels with which a setting has an effect.",
@@ -175,6 +180,7 @@ MODULES = {
         reads=[RunLine, Field, ClientInfo],
     ),
     "audit": Module("What an attack has found in a user's update.", reads=[Audit]),
+    "photos": Module("The photos of a run's page.", reads=[Photos]),
     "tables": Module(
         "How the examples of a run were made from a table.",
         constants={
@@ -287,6 +293,8 @@ CHECKS = {
     # The page only shows these codes, so a later version may add others.
     **dict.fromkeys(("AttackSpec.kind", "ColumnSummary.type", "LabellingSpec.provider", "Progress.phase"), "text()"),
     **dict.fromkeys(("RoundClosed.reason", "RoundFailed.code", "UpdateRejected.code"), "text()"),
+    # A client can report a negative class.
+    **dict.fromkeys(("Photo.before", "Photo.after"), "real"),
     # Earlier versions wrote other values here, or none.
     "RunLine.status": "literal(...RUN_STATUSES, 'over')",
     "Manifest.files": "named(optional(Ref))",
@@ -299,6 +307,8 @@ CHECKS = {
     **dict.fromkeys(("Manifest.inputs", "Manifest.outputs"), "list(text(), 2, 2)"),
     **dict.fromkeys(("Resizing.shortest_edge", "SweepEntry.rounds", "Welcome.chunk_bytes"), "integer(1)"),
     **{f"{model}Spec.classes": _CLASSES for model in ("Image", "Text", "TextClassifier", "Vector")},
+    "Correction.images": "list(text(null, 1_000_000))",
+    "Photo.image": "text(null, 1_000_000)",
     "Details.classes": "list(text(), 1)",
     "Distribution.histogram": "list(integer(0), BINS, BINS)",
     "Resizing.whole": "pair(integer(1))",

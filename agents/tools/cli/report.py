@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
@@ -13,8 +14,10 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, summary_of, user_results
+from fedbus.agents.runtime.photos import Photos, read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
+    Report,
     build_report,
     cost_in_words,
     lowest_users_table,
@@ -31,13 +34,14 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
     write_report,
 )
-from fedbus.agents.tools.analysis.tables import as_csv, results_table
+from fedbus.agents.tools.analysis.tables import as_csv, results_table, table_of
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output, write_atomically
@@ -55,6 +59,14 @@ async def report(
             help="Add this run or recording to the charts of report.html. Repeat it for several.",
         ),
     ] = None,
+    photos: Annotated[
+        bool,
+        typer.Option(
+            "--photos/--no-photos",
+            help="Show some of the users' photos with their predictions in report.html. Everybody who gets the file "
+            "can see them.",
+        ),
+    ] = False,
 ) -> None:
     """Write report.json and report.html of a run, which may still be running."""
     async with contextlib.AsyncExitStack() as stack:
@@ -62,27 +74,55 @@ async def report(
             await stack.enter_async_context(opened_run(name, command="report")) for name in (run, *(compare or ()))
         ]
         name = first.started.run
-        await make_report(first.bus, name, out or Path("runs") / name, others=compared)
+        await make_report(first.bus, name, out or Path("runs") / name, others=compared, photos=photos)
 
 
-async def make_report(
+@dataclass(frozen=True)
+class SavedReport:
+    """A report and its files.
+
+    Attributes:
+        why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
+        photos: the photos of report.html, if they were requested for a run with images.
+    """
+
+    report: Report
+    view: RunView
+    paths: Sequence[Path]
+    why_no_users: str
+    photos: Photos | None
+
+    @property
+    def lines(self) -> list[str]:
+        """The lines that a command prints about the files."""
+        lines = [str(path) for path in self.paths]
+        if len(lines) == 1:
+            lines.append("report.html was not written, because the dashboard is not built: make setup")
+        elif self.photos is not None and self.photos.missing:
+            lines.append(f"report.html has no photos, because {self.photos.missing}")
+        elif self.photos is not None and (count := sum(len(group.photos) for group in self.photos.groups)):
+            lines[-1] += f" (contains {count} of the users' photos; fedbus report --no-photos leaves them out)"
+        return lines
+
+
+async def save_report(
     bus: EventBus,
     run: str,
     out: Path | None,
     *,
     clients: ClientMix | None = None,
     others: Sequence[RunSource] = (),
-    note: str = "",
     users: UserResults | None = None,
-) -> None:
-    """Print the summary of a run, write its report into ``out``, and print the paths.
+    photos: bool = False,
+) -> SavedReport:
+    """Build the report of a run, and write it into ``out``. Print nothing.
 
     Args:
-        out: folder for the report. Without one, only the summary is printed.
+        out: folder for the report. Without one, no file is written.
         clients: number of started clients of each kind. Without it, the report counts clients that submitted updates.
         others: runs that report.html shows in the same charts.
-        note: text at the end of the summary's caption.
         users: the accuracy for each user, if the events do not suffice for it.
+        photos: embed some of the users' photos in report.html, if the run has images.
     """
     events = await events_so_far(bus, run)
     view = RunView.of(events)
@@ -95,12 +135,36 @@ async def make_report(
         except NoUserResultsError as error:
             reason = f"{error.message}: {error.hint}" if error.hint else ""
     result = build_report(view, details, clients=counts, users=users)
-    paths = []
+    paths, shown = [], None
     if out is not None:
+        if photos and view.started is not None and view.started.config.kind == DEFAULT_KIND:
+            shown = await read_photos(bus, view.started)
         runs = [await recorded_to_view(bus, events)]
         for other in others:
             runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
-        paths = write_report(result, runs, out, result.user_results if is_measured else None)
+        paths = write_report(result, runs, out, result.user_results if is_measured else None, shown, rounds_csv(view))
+    return SavedReport(result, view, paths, reason, shown)
+
+
+def rounds_csv(view: RunView) -> bytes:
+    """Return the table that a run's page offers for download."""
+    return as_csv(table_of(view, "rounds")).encode()
+
+
+async def make_report(
+    bus: EventBus,
+    run: str,
+    out: Path | None,
+    *,
+    clients: ClientMix | None = None,
+    others: Sequence[RunSource] = (),
+    note: str = "",
+    users: UserResults | None = None,
+    photos: bool = False,
+) -> None:
+    """Call ``save_report``, and print the run's summary and the paths. ``note`` ends the summary's caption."""
+    saved = await save_report(bus, run, out, clients=clients, others=others, users=users, photos=photos)
+    result, view = saved.report, saved.view
     has_rare_classes = print_rare_classes(view)
     console.print(summary_table(result, note=note))
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
@@ -115,12 +179,10 @@ async def make_report(
     if result.user_results is not None:
         console.print(users_table(result.user_results))
         console.print(users_caption(result.user_results), soft_wrap=True)
-    elif reason:
-        console.print(f"no accuracy for each user, because {reason}", soft_wrap=True)
-    for path in paths:
-        console.print(str(path), soft_wrap=True)
-    if len(paths) == 1:
-        console.print("report.html was not written, because the dashboard is not built: make setup")
+    elif saved.why_no_users:
+        console.print(f"no accuracy for each user, because {saved.why_no_users}", soft_wrap=True)
+    for line in saved.lines:
+        console.print(line, soft_wrap=True)
 
 
 def print_rare_classes(view: RunView) -> bool:
