@@ -36,5 +36,5 @@ echo "  time on two cores: about $((4 + users * 15 / 100)) minutes, after up to 
 [ "$users" -le 10 ] || echo "make scenario USERS=10 is shorter. After Ctrl-C, the same command continues."
 
 sh .ci/needs.sh demo "$*"
-make --no-print-directory setup-dev
+"${MAKE:-make}" --no-print-directory setup-dev
 exec .venv/bin/python -m benchmarks.scenario.run --from-folder="$photos" --labeller="$labeller" --users="$users" "$@"

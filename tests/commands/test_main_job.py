@@ -6,6 +6,7 @@ The models are tiny, and have the thousand classes of ViT-base, so that the demo
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from pathlib import Path
 from typing import TypeVar
@@ -19,6 +20,7 @@ from transformers import ViTForImageClassification, ViTImageProcessorPil
 
 import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RunStarted, UpdateSubmitted
+from fedbus.agents.tools.cli.demo_choices import ENCODING
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
@@ -112,6 +114,9 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
 
     (started,), final = events(RunStarted), events(ModelPublished)[-1]
     assert started.config.strategy == "whitened"
+    assert (started.config.encoding, started.config.training.copy_patches) == (ENCODING, "half")
+    (log,) = out.glob("logs/*browser*")
+    assert re.findall(r"onnxruntime-web .*? \(([\w-]+):", log.read_text())[-1] == "vit-wasm"
     assert final.model.sha256 != started.base_model.sha256
 
     # The report compares both models on the photos that no user has.
@@ -120,7 +125,17 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert report["base"]["accuracy"] == pytest.approx(1 - held_out.count(WRONG) / 6)
     assert report["final"]["accuracy"] > report["base"]["accuracy"]
     assert report["final"]["loss"] < report["base"]["loss"]
-    assert (out / "report.html").is_file()
-    assert (out / "inference.onnx").is_file()
+    assert 'type="application/fedbus-photos">' in (out / "report.html").read_text()
+    assert list(out.rglob("*.onnx")) == [out / "inference.onnx"]
+
+    # The summary is short, and describes the model that was written.
+    summary, (first, _) = demo.said[demo.said.index(f"{started.run}: completed") :], report["rounds"]
+    assert len(summary.splitlines()) <= 20
+    assert re.findall(r"round \d+", summary) == ["round 1"]
+    assert first["model_sha256"] in (out / "README.md").read_text()
+    shares = (first["own_accuracy"], report["base_own_accuracy"], first["accuracy"], report["base"]["accuracy"])
+    assert re.findall(r"[\d.]+%", summary) == [f"{share:.1%}" for share in shares]
+    assert "of 24 own photos" in summary
+    assert "of the users' photos" in summary
 
     assert f"final model {final.model.sha256}: identical to the recorded one" in await shell.run("replay", "out")

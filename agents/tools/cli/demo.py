@@ -7,23 +7,18 @@ folder keeps the broker's data, and the same command continues the run.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import os
 import re
-import shutil
-from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any
 
 import typer
-from pydantic import BaseModel, ConfigDict, ValidationError
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
-from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat
+from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.labeller.providers import check_provider
@@ -33,8 +28,7 @@ from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.data_defaults import check_before_data
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
-from fedbus.agents.runtime.run_control.run_commands import new_run_name
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, all_pretrained, pretrained_artifacts
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -56,11 +50,13 @@ from fedbus.agents.tools.cli.data_messages import (
     progress_of_steps,
 )
 from fedbus.agents.tools.cli.demo_choices import ENCODING, with_demo_choices
+from fedbus.agents.tools.cli.demo_folder import DATA, STATE, demo_folder
+from fedbus.agents.tools.cli.demo_summary import short_summary, summarised_round
 from fedbus.agents.tools.cli.expected_time import expected_time
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.progress_bar import busy_with, stages
-from fedbus.agents.tools.cli.report import make_report
+from fedbus.agents.tools.cli.report import make_report, save_report
 from fedbus.agents.tools.cli.run_options import check_labeller, fit_to_data, print_notices, run_of_settings
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.serve import given_clients
@@ -70,9 +66,9 @@ from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import running_system
+from fedbus.artifacts.exported.pretrained import CARD
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
@@ -91,12 +87,6 @@ MOST_RECORDED_BYTES = 256 << 20
 """Largest size of all updates that a demo records."""
 NEWEST = "newest"
 """Folder of the newest model, if another one is the best."""
-STATE = "state"
-"""Folder below that of a demo, with the broker's data. It exists until the demo has ended."""
-DATA = "data"
-"""Folder below that of a demo, with the data that it has prepared."""
-_COMMAND = "command.json"
-"""File in ``STATE`` that describes the command."""
 
 
 @with_settings(
@@ -134,6 +124,10 @@ def demo(
     port: Annotated[
         int, typer.Option("--port", min=0, max=65_535, help="Port of the dashboard. 0: any free port.")
     ] = 0,
+    photos: Annotated[
+        bool,
+        typer.Option("--photos/--no-photos", help="Show some of the users' photos in report.html, for all who get it."),
+    ] = True,
     **options: Any,
 ) -> None:
     """Train once on this machine, and write a report. Exit with 0 if the run completed.
@@ -161,7 +155,7 @@ def demo(
         check_page()
     configure("demo")
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
-    with _demo_folder(out, {**settings, "model": model}) as (run, out, continues):
+    with demo_folder(out, {**settings, "model": model}) as (run, out, continues):
         check_report_outputs(out)
         check_recording_output(out / RECORDING)
         check_model_outputs(out)
@@ -182,7 +176,10 @@ def demo(
             _label_held_out(sources.users, config.labelling)
         # Find errors in the data before anything is started.
         read_sources(config, sources)
-        status = asyncio.run(until_interrupted(_demo(run, config, sources, mix, out, threads=threads, port=port)))
+        work = _demo(
+            run, config, sources, mix, out, threads=threads, port=port, photos=photos, is_pretrained=bool(model)
+        )
+        status = asyncio.run(until_interrupted(work))
         if status is None:
             errors.print(
                 f"{run}: stopped. Its logs are in {out / 'logs'}. Type the same command to continue.", soft_wrap=True
@@ -223,7 +220,16 @@ def written_models(view: RunView) -> dict[Path, tuple[int, str]]:
 
 
 async def _demo(
-    run: str, config: RunConfig, sources: RunSources, mix: ClientMix, out: Path, *, threads: int | None, port: int
+    run: str,
+    config: RunConfig,
+    sources: RunSources,
+    mix: ClientMix,
+    out: Path,
+    *,
+    threads: int | None,
+    port: int,
+    photos: bool,
+    is_pretrained: bool,
 ) -> str:
     """Run the demo and return the run's final status."""
     console.print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
@@ -240,18 +246,35 @@ async def _demo(
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, out / "logs")
             await _record(bus, display.view, out / RECORDING)
-            models = written_models(display.view)
-            note = "; ".join(f"{folder / INFERENCE}: {about}" for folder, (_, about) in models.items())
-            await make_report(bus, run, out, clients=mix, note=note)
-            console.print(str(out / RECORDING), soft_wrap=True)
-            if not models:
-                console.print(f"no round produced a model, so {INFERENCE} was not written")
-            for folder, (number, _) in models.items():
-                with busy_with(f"writing {folder / INFERENCE}"):
-                    async with fetched_model(bus, started, number) as model:
-                        paths = await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
-                console.print(*paths, sep="\n", soft_wrap=True)
+            chosen = summarised_round(display.view) if is_pretrained else None
+            if chosen is None:
+                await _write_all(bus, display.view, out, mix, photos=photos)
+                return finished.status
+            saved = await save_report(bus, run, out, clients=mix, photos=photos)
+            # Every further model would repeat the frozen layers. The recording has the trained ones of each round.
+            await _write_model(bus, started, chosen, out, Path())
+    files = [f"{out / INFERENCE} ({CARD} beside it shows how to use it)", str(out / RECORDING), *saved.lines]
+    console.print("", *short_summary(saved.report, chosen), *files, sep="\n", soft_wrap=True)
     return finished.status
+
+
+async def _write_all(bus: Bus, view: RunView, out: Path, mix: ClientMix, *, photos: bool) -> None:
+    """Write the report, the best model and the newest one, and print the summary of all rounds."""
+    assert view.started is not None
+    models = written_models(view)
+    note = "; ".join(f"{folder / INFERENCE}: {about}" for folder, (_, about) in models.items())
+    await make_report(bus, view.run, out, clients=mix, note=note, photos=photos)
+    _print(str(out / RECORDING))
+    if not models:
+        console.print(f"no round produced a model, so {INFERENCE} was not written")
+    for folder, (number, _) in models.items():
+        console.print(*await _write_model(bus, view.started, number, out, folder), sep="\n", soft_wrap=True)
+
+
+async def _write_model(bus: Bus, started: RunStarted, number: int, out: Path, folder: Path) -> list[Path]:
+    with busy_with(f"writing {folder / INFERENCE}"):
+        async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
+            return await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
 
 
 async def _record(bus: Bus, view: RunView, path: Path) -> None:
@@ -368,77 +391,3 @@ def _classes_of(source: Path) -> tuple[str, ...] | None:
 
 def _print(line: str) -> None:
     console.print(line, soft_wrap=True)
-
-
-class _DemoFolder(NamedTuple):
-    """The run and the folder of a demo, and whether it continues an interrupted one."""
-
-    run: str
-    out: Path
-    continues: bool
-
-
-class _Demo(BaseModel):
-    """A demo that has not ended: its run, its options, and the process that carries it out."""
-
-    model_config = ConfigDict(frozen=True)
-
-    run: str
-    options: dict[str, str]
-    process: int
-
-    def is_running(self) -> bool:
-        """Return whether its process runs."""
-        try:
-            os.kill(self.process, 0)
-        except OSError as error:
-            # Another account's process exists, but gets no signal.
-            return isinstance(error, PermissionError)
-        return True
-
-
-@contextlib.contextmanager
-def _demo_folder(out: Path | None, settings: Settings) -> Iterator[_DemoFolder]:
-    """Yield the folder of a demo. Afterwards, delete what is only needed to continue it, unless it was interrupted.
-
-    An interrupted block raises ``typer.Exit``.
-
-    Args:
-        out: the folder that the operator has chosen.
-        settings: the options that decide on the run. A demo continues only with the same ones.
-    """
-    options = {name: str(value) for name, value in flat(settings)}
-    demo = _new_or_interrupted(out, options)
-    state = demo.out / STATE
-    state.mkdir(parents=True, exist_ok=True)
-    record = _Demo(run=demo.run, options=options, process=os.getpid())
-    write_atomically(state / _COMMAND, record.model_dump_json().encode())
-    try:
-        yield demo
-    except (typer.Exit, KeyboardInterrupt):
-        raise
-    except BaseException:
-        if not demo.continues:
-            shutil.rmtree(demo.out / DATA, ignore_errors=True)
-        _remove_state(demo.out)
-        raise
-    _remove_state(demo.out)
-
-
-def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> _DemoFolder:
-    for folder in [out] if out else sorted(Path("runs").glob("demo-*"), reverse=True):
-        with contextlib.suppress(OSError, ValidationError):
-            demo = _Demo.model_validate_json((folder / STATE / _COMMAND).read_bytes())
-            if demo.options == options and not demo.is_running():
-                return _DemoFolder(demo.run, folder, continues=True)
-    run = new_run_name("demo")
-    folder = out or Path("runs") / run
-    _remove_state(folder)
-    return _DemoFolder(run, folder, continues=False)
-
-
-def _remove_state(folder: Path) -> None:
-    shutil.rmtree(folder / STATE, ignore_errors=True)
-    # A demo that failed at once leaves nothing.
-    with contextlib.suppress(OSError):
-        folder.rmdir()

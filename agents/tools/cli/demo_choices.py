@@ -12,7 +12,7 @@ from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.cli.console import console
 from fedbus.artifacts.manifest import VIT_PREFIX, load_manifest
 
-ENCODING = "topk:0.03"
+ENCODING = "topk:0.04"
 """Encoding for a head with the classes of ImageNet, of which a user changes few. docs/examples/vit.md measures it."""
 
 

@@ -105,5 +105,11 @@ export class OwnGuesses {
 
 /** Train without showing the dashboard, because drawing it would take a third of the CPU time. */
 export function trainHeadless(settings: Settings): void {
-  new Participation(settings, pageDemands(), () => undefined).start();
+  let logged = '';
+  const tab: Participation = new Participation(settings, pageDemands(), () => {
+    // Only the browser's log can show that a slower engine has taken over.
+    const { engine, engineReason } = tab.view;
+    if (engineReason !== logged) console.info(`${engine} (${(logged = engineReason)})`);
+  });
+  tab.start();
 }

@@ -18,5 +18,5 @@ export const ENGINE: EngineMaker = {
     });
   }),
   whyNot: async () => (await ORT_WASM.whyNot()) ?? (hasRelaxedSimd() ? null : 'this browser has no relaxed SIMD'),
-  label: async (options) => `ViT kernels and ${await ORT_WASM.label(options)}`,
+  label: async (options) => `${await ORT_WASM.label(options)}, ViT kernels`,
 };

@@ -7,14 +7,16 @@ import hashlib
 import numpy as np
 import pytest
 
+from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_methods
 from fedbus.agents.core.strategies import accumulators
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
-from fedbus.agents.tools.cli.demo_choices import demo_strategy
-from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, TrainableTensor, load_manifest
+from fedbus.agents.tools.cli.demo import MOST_RECORDED_BYTES
+from fedbus.agents.tools.cli.demo_choices import ENCODING, demo_strategy, with_demo_choices
+from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
 from tests.builders import config
 
 CLASSES, FEATURES = 40, 32
@@ -116,6 +118,33 @@ def with_head(classes, features, **base):
 def test_the_demo_chooses_it_for_heads_that_know_imagenet(tmp_path, manifest, expected):
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
     assert demo_strategy(DEFAULT_USERS_DATA, tmp_path) == expected
+
+
+@pytest.mark.parametrize(
+    ("given", "training"),
+    [
+        ({}, {"encoding": ENCODING, "copy_patches": "half"}),
+        ({"training": {"encoding": "int8", "copy_patches": "all"}}, {"encoding": "int8", "copy_patches": "all"}),
+        ({"training": {"augmentations": 0}}, {"encoding": ENCODING, "augmentations": 0}),
+        ({"strategy": "median"}, None),
+        ({"protection": {"epsilon": 8}}, None),
+    ],
+)
+def test_the_demo_adds_small_updates_and_cheap_copies_unless_told_otherwise(tmp_path, given, training):
+    manifest = with_head(1000, 768)
+    manifest.files[VIT_PREFIX] = manifest.files["step"]
+    (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
+    assert with_demo_choices({**given, "sources": {"artifacts": tmp_path}}).get("training") == training
+
+
+def test_the_demo_records_all_updates_of_the_main_job():
+    assert 100 * 10 * encoded_size(ENCODING, with_head(1000, 768).trainable_count) <= MOST_RECORDED_BYTES
+
+
+def test_half_of_the_patches_needs_a_vit():
+    run = config().model_copy(update={"training": config().training.model_copy(update={"copy_patches": "half"})})
+    with pytest.raises(SettingsConflictError, match="needs a ViT"):
+        check_methods(run, with_head(1000, 768))
 
 
 def test_other_models_are_refused_before_the_run():

@@ -186,6 +186,8 @@ def test_more_time_for_a_round_is_worth_a_line() -> None:
     case = begun()
     stored = case.add(extended(1))
     assert log_line(stored, case.view) == f"round 1: no quorum yet, extended until {UNTIL.astimezone():%H:%M:%S}"
+    healthy = case.add(extended(2).model_copy(update={"progress": True}))
+    assert log_line(healthy, case.view) is None
 
 
 def test_a_failure_is_told_with_its_reason_and_code() -> None:

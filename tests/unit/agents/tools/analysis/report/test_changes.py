@@ -38,5 +38,9 @@ def test_a_line_names_the_largest_changes_of_both_sides(changed: dict[str, int],
     assert sides_in_a_line(classes_of(**changed)) == f"accuracy by class (points), {line}"
 
 
+def test_a_class_with_few_examples_gets_their_numbers() -> None:
+    assert "better: chow from 0 to 2 of 2;" in sides_in_a_line([ClassReport(name="chow", images=2, base=0, final=1)])
+
+
 def test_a_change_of_less_than_one_point_is_not_rounded_to_zero() -> None:
     assert [in_points(points) for points in (-0.04, -0.5, -1.0, -13.6, 99.5)] == ["-0.04", "-0.5", "-1", "-14", "+100"]

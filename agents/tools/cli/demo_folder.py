@@ -1,0 +1,98 @@
+"""Choose the folder of a demo, and keep there what an interrupted demo needs to continue."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import typer
+from pydantic import BaseModel, ConfigDict, ValidationError
+
+from fedbus.agents.core.schemas.setting_list import Settings, flat
+from fedbus.agents.runtime.run_control.run_commands import new_run_name
+from fedbus.bus.process.files import write_atomically
+
+STATE = "state"
+"""Folder below that of a demo, with the broker's data. It exists until the demo has ended."""
+DATA = "data"
+"""Folder below that of a demo, with the data that it has prepared."""
+_COMMAND = "command.json"
+"""File in ``STATE`` that describes the command."""
+
+
+class DemoFolder(NamedTuple):
+    """The run and the folder of a demo, and whether it continues an interrupted one."""
+
+    run: str
+    out: Path
+    continues: bool
+
+
+class _Demo(BaseModel):
+    """A demo that has not ended: its run, its options, and the process that carries it out."""
+
+    model_config = ConfigDict(frozen=True)
+
+    run: str
+    options: dict[str, str]
+    process: int
+
+    def is_running(self) -> bool:
+        """Return whether its process runs."""
+        try:
+            os.kill(self.process, 0)
+        except OSError as error:
+            # Another account's process exists, but gets no signal.
+            return isinstance(error, PermissionError)
+        return True
+
+
+@contextlib.contextmanager
+def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
+    """Yield the folder of a demo. Afterwards, delete what is only needed to continue it, unless it was interrupted.
+
+    An interrupted block raises ``typer.Exit``.
+
+    Args:
+        out: the folder that the operator has chosen.
+        settings: the options that decide on the run. A demo continues only with the same ones.
+    """
+    options = {name: str(value) for name, value in flat(settings)}
+    demo = _new_or_interrupted(out, options)
+    state = demo.out / STATE
+    state.mkdir(parents=True, exist_ok=True)
+    record = _Demo(run=demo.run, options=options, process=os.getpid())
+    write_atomically(state / _COMMAND, record.model_dump_json().encode())
+    try:
+        yield demo
+    except (typer.Exit, KeyboardInterrupt):
+        raise
+    except BaseException:
+        if not demo.continues:
+            shutil.rmtree(demo.out / DATA, ignore_errors=True)
+        _remove_state(demo.out)
+        raise
+    _remove_state(demo.out)
+
+
+def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder:
+    for folder in [out] if out else sorted(Path("runs").glob("demo-*"), reverse=True):
+        with contextlib.suppress(OSError, ValidationError):
+            demo = _Demo.model_validate_json((folder / STATE / _COMMAND).read_bytes())
+            if demo.options == options and not demo.is_running():
+                return DemoFolder(demo.run, folder, continues=True)
+    run = new_run_name("demo")
+    folder = out or Path("runs") / run
+    _remove_state(folder)
+    return DemoFolder(run, folder, continues=False)
+
+
+def _remove_state(folder: Path) -> None:
+    shutil.rmtree(folder / STATE, ignore_errors=True)
+    # A demo that failed at once leaves nothing.
+    with contextlib.suppress(OSError):
+        folder.rmdir()

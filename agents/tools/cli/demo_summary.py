@@ -1,0 +1,56 @@
+"""Sum up the main job, in which users correct a pretrained model with their photos. The report has all the rest."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.best import rounds_in
+from fedbus.agents.core.views.metric import ACCURACY
+from fedbus.agents.core.views.predictions import predicted_rounds
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.tools.analysis.report import Report
+from fedbus.agents.tools.analysis.report.text import duration
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
+
+
+def summarised_round(view: RunView) -> int | None:
+    """Return the round whose model the summary describes, or None if the run needs the long summary.
+
+    It is the round whose photos the report shows: the best, or the one before it if that is the last. No client
+    predicts with the last model, so its accuracy on the users' photos is unknown.
+    """
+    assert view.started is not None
+    config, own = view.started.config, view.own_accuracy
+    is_completed = view.finished is not None and view.finished.status == "completed"
+    corrects = config.kind == DEFAULT_KIND and config.steps.select == "mismatched"
+    if not (is_completed and corrects and 0 in own) or config.has_stop_rule:
+        return None
+    scores = [rounds_in(evaluated)[1] for evaluated in view.evaluations.values()]
+    return next((number for number in predicted_rounds(view.evaluations, scores) if number in own), None)
+
+
+def short_summary(report: Report, number: int) -> list[str]:
+    """Return the lines with the results of the model of a round, and with the time of each step."""
+    (first, *later), labels, labelling_s = report.rounds, report.labels, report.time.labelling or 0
+    assert labels is not None
+    lines = [f"{report.run}: completed. The model of round {number} agrees with the labels of", ""]
+    for name, count, shares in (
+        ("own", labels.images, report.own_by_round),
+        ("held-out", report.held_out_images or 0, report.held_out_by_round),
+    ):
+        after, before = ACCURACY.text(shares[number]), ACCURACY.text(shares[0])
+        lines.append(f"  {after:>6} of {number_of(count, f'{name} photos'):<22} (base model: {before})")
+    if unlabelled := sum(labels.dropped.values()):
+        lines += [
+            "",
+            f"The labeller gave no label to {number_of(unlabelled, 'more own photos')}, so they do not count.",
+        ]
+    times = {
+        "labelling": labelling_s,
+        "first round": max(0, (first.seconds or 0) - labelling_s),
+        number_of(len(later), "more rounds"): sum(each.seconds or 0 for each in later),
+    }
+    return [*lines, "", *(f"  {name:<16}{_time(seconds):>9}" for name, seconds in times.items()), ""]
+
+
+def _time(seconds: float) -> str:
+    return f"{seconds / 60:.1f} min" if 60 <= seconds < 3_600 else duration(seconds)

@@ -1,0 +1,62 @@
+"""``make scenario`` checks its variables and announces its needs before it installs anything."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from benchmarks.scenario.run import own_photos
+from tests.commands.conftest import ROOT
+from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos
+
+
+def make_scenario(*variables: str, **environment: str) -> tuple[int, str]:
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(("OPENAI_", "MAKE"))}
+    # Other tests use the environment and the page, so nothing may be installed or built.
+    command = ["make", "scenario", "MAKE=true", *variables]
+    done = subprocess.run(command, cwd=ROOT, env=kept | environment, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("variable", ["USERS=ten", "USERS=0", "USERS=1001", "LABELLER=gpt", "PHOTOS=no such; folder"])
+def test_a_wrong_variable_is_refused_at_once(variable: str) -> None:
+    code, said = make_scenario(variable)
+    assert code != 0
+    assert said.startswith(f"{variable} is n")
+
+
+def test_few_users_get_the_same_few_of_many_photos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    photos = tmp_path / "photos"
+    photos.mkdir()
+    with pytest.raises(SystemExit, match="has 0 photos"):
+        own_photos(photos, 1)
+    for name in ("summer", "winter", ".thumbnails"):
+        write_photos(photos / name)
+    links, users = own_photos(photos, 1)
+    assert own_photos(photos, 1) == (links, users)
+    assert len({link.resolve() for link in links.iterdir()}) == 25
+    assert own_photos(photos, 100)[1] == 2
+
+
+@pytest.mark.large
+@pytest.mark.timeout(360)
+def test_it_runs_the_demo_on_a_folder_of_photos(tmp_path: Path) -> None:
+    write_photos(tmp_path / "my photos")
+    write_classifier(tmp_path / "vit", BELIEVED)
+    write_classifier(tmp_path / "teacher", KNOWN)
+    code, said = make_scenario(
+        f"PHOTOS={tmp_path}/my photos",
+        f"LABELLER=model:{tmp_path}/teacher",
+        f"ARGS=--model {tmp_path}/vit --clients native:1 --rounds 2 --no-photos --out {tmp_path}/out",
+        XDG_CACHE_HOME=str(tmp_path / "cache"),
+    )
+    assert code == 0, said
+    assert said.index("downloads") < said.index("disk:") < said.index("time on") < said.index("fedbus demo --model")
+    report = json.loads((tmp_path / "out" / "report.json").read_text())
+    assert (report["users"], report["images_per_user"], report["held_out_images"]) == (1, 20, 5)
+    assert 'type="application/fedbus-photos">' not in (tmp_path / "out" / "report.html").read_text()
