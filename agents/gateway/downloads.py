@@ -40,7 +40,7 @@ class Downloads:
         self._places = asyncio.Semaphore(MAX_DOWNLOADS)
 
     async def serve(self, name: FileName, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request, whose path has the parameter ``run``. That of a model also has ``round``."""
+        """Serve one request. Its path parameters are ``run`` and, for a model, ``round``."""
         if self._places.locked():
             await _unavailable("the gateway is busy with other downloads; try again")(scope, receive, send)
             return

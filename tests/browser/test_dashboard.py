@@ -13,10 +13,12 @@ import pytest_asyncio
 from playwright.async_api import Browser, Page, expect
 
 import fedbus
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.analysis.report.write import render_html
+from fedbus.artifacts.manifest import load_manifest
 from tests.browser.conftest import CLIENT
 from tests.browser.runs_to_view import REFUSED, SLOW, SLOWEST, a_run, recording_of
-from tests.builders import RUN
+from tests.builders import ANY_REF, RUN, Stream
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 AXE = CLIENT / "node_modules" / "axe-core" / "axe.min.js"
@@ -83,6 +85,46 @@ async def test_held_out_accuracy_leads_and_charts_have_numbers(page: Page) -> No
     await expect(page.locator("#classes .change").first).to_have_text(re.compile(r"^\d+ → \d+ of \d+$"))
     await expect(page.locator("#lowest-users .change").first).to_have_text(re.compile(r"^\d+% → \d+%$"))
     await expect(page.locator(".histogram b")).to_have_text(["12", "12"])
+
+
+async def test_the_settings_describe_a_text_classifier(page: Page) -> None:
+    stream, details = a_run(rounds=1)
+    model = {"tokens": 8, "vocabulary": 100, "padding": 0, "classes": ["ham", "spam"]}
+    manifest = load_manifest(DEFAULT_ARTIFACTS).model_dump(mode="json") | {"model": model}
+    await expect(page.locator("h1")).to_be_visible()
+    await page.evaluate(DROP, list(recording_of(stream, details | {ANY_REF.sha256: manifest}, "texts")))
+    await expect(page.locator("#subject")).to_contain_text("(ham, spam)")
+    await go(page, "runs/texts/settings")
+    await expect(page.locator("#sources")).to_contain_text("It sorts texts into 2 classes: ham, spam.")
+
+
+async def test_labelling_and_waiting_have_their_own_segments(page: Page) -> None:
+    stream, details = a_run(rounds=1)
+    started, *later = (stored.event.data for stored in stream.events)
+    early = Stream()
+    for data in (started, *sorted(later, key=lambda data: data.TYPE != "round.started")):
+        early.add(data, after_s=1)
+    await expect(page.locator("h1")).to_be_visible()
+    await page.evaluate(DROP, list(recording_of(early, details, "early")))
+    await page.get_by_role("link", name="Round 1", exact=True).click()
+    segments = ["labelling 12 s", "planning 2.0 s", "waiting for clients 23 s", "training 1.8 s"]
+    await expect(page.locator("#story .key li")).to_contain_text(segments)
+
+
+async def test_a_thousand_classes_with_few_photos_show_the_counts_that_changed(page: Page) -> None:
+    stream, details = a_run(rounds=1)
+    counts = [2, 1, 30, *[2] * 100, *[1] * 137]
+
+    def scores(wrong: int) -> dict[str, Any]:
+        cells = [[at, 999 if at == wrong else at, count] for at, count in enumerate(counts)]
+        per_class = [float(at != wrong) if at < len(counts) else None for at in range(1_000)]
+        return {"per_class": per_class, "confusion": {"classes": 1_000, "cells": cells}}
+
+    many = {"classes": [f"class {at}" for at in range(1_000)], "base": scores(0), "updated": scores(1)}
+    await expect(page.locator("h1")).to_be_visible()
+    await page.evaluate(DROP, list(recording_of(stream, dict.fromkeys(details, many), "many")))
+    await expect(page.locator("#classes .change")).to_have_text(["0 → 2 of 2", "1 → 0 of 1"])
+    await expect(page.locator(".figure").first).to_contain_text("accuracy on held-out images")
 
 
 async def test_a_run_without_a_model_is_not_suggested_for_a_comparison(page: Page) -> None:
@@ -161,7 +203,7 @@ async def test_nothing_jumps_or_is_covered_on_a_phone(page: Page) -> None:
     )
     assert curve is not None
     assert slider is not None
-    assert [top < curve["y"] for top in tops] == [True] * 2 + [False] * 4
+    assert [top < curve["y"] for top in tops] == [True] * 2 + [False] * 3
     assert curve["y"] + curve["height"] <= slider["y"]
     await expect(page.locator("#rounds .scroll")).to_have_css("background-image", re.compile("gradient"))
     heights = await page.locator("#confusion h2, #clients h2").evaluate_all("all => all.map(h2 => h2.offsetHeight)")

@@ -63,7 +63,7 @@ async def report(
         bool,
         typer.Option(
             "--photos/--no-photos",
-            help="Show some of the users' photos with their predictions in report.html. Everybody who gets the file "
+            help="Show some of the users' photos with their predictions in report.html. Anyone with the file "
             "can see them.",
         ),
     ] = False,

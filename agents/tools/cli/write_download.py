@@ -18,7 +18,7 @@ from fedbus.bus.errors import FedbusError
 
 
 async def write(broker: BusSettings, run: str, number: int | None, file: Path) -> None:
-    """Write a file, whose name is a ``FileName``. ``number`` is the round of a model."""
+    """Write a file. Its name is a ``FileName``, and ``number`` is the round of a model."""
     async with Bus.connect(broker, name="download", wait_s=CONNECT_S, create_streams=False) as bus:
         started = await find_run(bus, run)
         if file.suffix == ".zip":

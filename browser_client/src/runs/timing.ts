@@ -36,7 +36,7 @@ export function secondsBetween(from: string | null, to: string | null): number |
 /** Return the fraction of a millisecond that `Date` drops. Sums over short rounds would differ from those of Python. */
 const belowMs = (time: string): number => Number(`0.${/\.\d{3}(\d+)/.exec(time)?.[1] ?? 0}`);
 
-/** Return the seconds from the round's start to its new model without labelling, or null while there is none. */
+/** Return the seconds from the round's start to its new model without labelling, or null before that model. */
 export const roundSeconds = (round: RoundView): number | null =>
   secondsBetween(round.labelled_at ?? round.started_at, round.published_at);
 

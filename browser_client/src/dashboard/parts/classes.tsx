@@ -73,15 +73,18 @@ const hasFew = (classes: readonly ClassChange[]): boolean => classes.some(({ exa
 
 function Changes({ details }: { details: ClassResults }): JSX.Element {
   const all = changes(details);
+  const better = all.filter((change) => pointsGained(change) > 0);
+  const worse = all.filter((change) => pointsGained(change) < 0);
   const frequent = mostFrequent(all, MAX_CLASSES);
   const hasCounts = hasFew(frequent);
   const gain = (change: ClassChange): number =>
     hasCounts ? Math.round((change.final - change.base) * change.examples) : pointsGained(change);
-  const shown = hasCounts
-    ? [...all].sort((a, b) => Math.abs(gain(b)) - Math.abs(gain(a)) || b.examples - a.examples).slice(0, MAX_CLASSES)
-    : frequent;
-  const better = all.filter((change) => pointsGained(change) > 0);
-  const worse = all.filter((change) => pointsGained(change) < 0);
+  const shown =
+    hasCounts && all.length > MAX_CLASSES
+      ? [...better, ...worse]
+          .sort((a, b) => Math.abs(gain(b)) - Math.abs(gain(a)) || b.examples - a.examples)
+          .slice(0, MAX_CLASSES)
+      : frequent;
   const baseline = majorityBaseline(all);
   return (
     <>
@@ -92,7 +95,7 @@ function Changes({ details }: { details: ClassResults }): JSX.Element {
           ` For comparison: a model that always predicts "${baseline.name}" has an accuracy of ${percent(baseline.share, 1)}.`}
         {hasCounts && ' The numbers count the held-out examples that each model gets right.'}
         {shown.length < all.length &&
-          ` The table shows the ${shown.length} ${hasCounts ? 'largest changes' : 'most frequent classes'}.`}
+          ` The table shows ${hasCounts ? 'only the largest changes' : `the ${shown.length} most frequent classes`}.`}
       </p>
       <Table
         class="classes"

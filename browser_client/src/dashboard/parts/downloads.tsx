@@ -41,9 +41,6 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   );
   const buttons = (
     <div class="tools">
-      <span class="soft" role="status">
-        {busy !== '' && 'Preparing the file …'}
-      </span>
       {mayTrain && button(`Model of round ${round} (ONNX)`, `rounds/${round}/model.zip`)}
       {(isServed || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
       {isServed && button('Report', 'report.html')}
@@ -53,6 +50,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const name = run.feed === null ? 'RUN' : view.run;
   return (
     <Card title="Download" id="downloads" aside={buttons}>
+      <div role="status">{busy !== '' && 'Preparing the file …'}</div>
       <Problem>{problem}</Problem>
       <p class="lead">
         <code>{`fedbus model export ${name} --round ${round} -o model`}</code> writes the best trained model.{' '}

@@ -70,7 +70,6 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
         />
       )}
       <Figure value={roundsText(view)} label="rounds completed" />
-      <Figure value={view.users} label="users" />
       {isOrdinary && view.protection === null && <Figure value={trained} label="training examples processed" />}
       {ofClasses.length === 0 && (
         <Figure value={usual === null ? NONE : formatSeconds(usual)} label="median round duration" />

@@ -20,7 +20,7 @@ const OUTCOMES = { corrected: 'now right', wrong: 'still wrong', lost: 'lost', r
 /** Return true for a run in which clients predict images. */
 export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.kind === DEFAULT_KIND && measuresOwn(view);
 
-/** Show the photos of a report or of the gateway, or say why there are none. */
+/** Show the photos of a report or of the gateway, or the reason why they are missing. */
 export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   const model = useModel();
   const { view } = run.playback;
@@ -60,7 +60,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   const contained = groups.flatMap((group) => group.photos).length;
   const prediction = (of: string, index: number, { label }: Photo): JSX.Element => (
     <span data-tone={index === label ? 'gain' : 'loss'}>
-      <small>{of}</small> <ExternalText>{nameOf(index)}</ExternalText>
+      <small>{of}:</small> <ExternalText>{nameOf(index)}</ExternalText>
     </span>
   );
   const tools = (
@@ -78,8 +78,8 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   return (
     <Card title="Before and after training" id="photos" aside={tools}>
       <p class="lead">
-        The base model and the model of round {round} on {counted(total)} of the users' training photos. A prediction is
-        right if it matches the label, in bold. Both models get {counted(right)} right.
+        The base model and the model of round {round} on {counted(total)} of the users' training photos, of which both
+        get {counted(right)} right. Each photo's label is bold.
       </p>
       <div class="outcomes">
         {groups.map(({ outcome, count, photos: some }) => (
@@ -88,6 +88,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
               <b>{counted(count)}</b> {OUTCOMES[outcome]}
               {outcome === 'lost' && <small> (right before, now wrong)</small>}
             </h3>
+            {count === 0 && <p class="lead">No such photos.</p>}
             <ol class="gallery">
               {(isOpen ? some : some.slice(0, SHOWN_FIRST)).map((photo, at) => (
                 <li key={at}>
