@@ -67,6 +67,7 @@ class Correction(Frozen):
 
     photo: Photo
     copies: int
+    is_thinned: bool
     images: tuple[str, ...]
 
 
@@ -134,7 +135,9 @@ async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared],
             if each is step:
                 manifest = await read_document(bus, spec.artifacts, ArtifactManifest)
                 batch = await asyncio.to_thread(_batch, images, each, spec, manifest.images)
-                correction = Correction(photo=photo, copies=spec.augmentations, images=batch)
+                correction = Correction(
+                    photo=photo, copies=spec.augmentations, is_thinned=spec.copy_patches == "half", images=batch
+                )
     filled = tuple(
         PhotoGroup(outcome=outcome, count=len(group), photos=tuple(filter(None, map(photos.get, group[:MAX_PHOTOS]))))
         for outcome, group in groups.items()

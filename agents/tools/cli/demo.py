@@ -232,7 +232,7 @@ async def _demo(
     is_pretrained: bool,
 ) -> str:
     """Run the demo and return the run's final status."""
-    console.print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
+    _print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
     # With the same tokens, a tab that stayed open during an interruption continues.
     agreed = shared_connection(out / STATE)
     async with running_system(out / STATE, out / "logs", gateway_port=port, agreed=agreed) as system:

@@ -32,14 +32,15 @@ def short_summary(report: Report, number: int) -> list[str]:
     """Return the lines with the results of the model of a round, and with the time of each step."""
     (first, *later), labels, labelling_s = report.rounds, report.labels, report.time.labelling or 0
     assert labels is not None
+    unlabelled = sum(labels.dropped.values())
     lines = [f"{report.run}: completed. The model of round {number} agrees with the labels of", ""]
     for name, count, shares in (
-        ("own", labels.images, report.own_by_round),
+        ("own", labels.images - unlabelled, report.own_by_round),
         ("held-out", report.held_out_images or 0, report.held_out_by_round),
     ):
         after, before = ACCURACY.text(shares[number]), ACCURACY.text(shares[0])
         lines.append(f"  {after:>6} of {number_of(count, f'{name} photos'):<22} (base model: {before})")
-    if unlabelled := sum(labels.dropped.values()):
+    if unlabelled:
         lines += [
             "",
             f"The labeller gave no label to {number_of(unlabelled, 'more own photos')}, so they do not count.",

@@ -2,7 +2,7 @@
  * Computes features, the inputs of a model's trained layers, for a user's examples and for each training step. It
  * avoids computing them twice, as the native client does.
  */
-import type { Results } from '../objects/results';
+import { MemoryResults, type Results } from '../objects/results';
 import { sha256Hex } from '../objects/store';
 import { bytesOf } from '../schemas/bytes';
 import type { Manifest } from '../schemas/generated/manifest';
@@ -36,8 +36,10 @@ function digest(text: string): Promise<string> {
   return sha256Hex(new TextEncoder().encode(text));
 }
 
-/** The results of `ofShard`, for as long as their shard is in use. */
-const BY_SHARD = new WeakMap<Shard, Map<string, Float32Array<ArrayBuffer>>>();
+/** The results of `ofShard` for shards with an id, which come again in later rounds. */
+const BY_ID = new MemoryResults();
+/** The same for the person's own examples, for as long as their shard is in use. */
+const BY_SHARD = new WeakMap<Shard, Results>();
 
 /** Runs a model's frozen layers, and reuses their results for examples that this device has processed before. */
 export class FrozenLayers {
@@ -65,15 +67,16 @@ export class FrozenLayers {
   }
 
   /**
-   * Return the features of a shard's examples from `start` to before `end`. A second call for the same shard neither
-   * converts nor hashes them, which takes longer than training a small head.
+   * Return features that belong to a shard, and call `compute` only once for each `key`. Finding them by their examples
+   * means converting and hashing those, which takes longer than training a small head.
    */
-  async ofShard(shard: Shard, start: number, end: number): Promise<Float32Array<ArrayBuffer>> {
-    const known = BY_SHARD.get(shard) ?? new Map<string, Float32Array<ArrayBuffer>>();
-    const key = `${this.name} ${start} ${end}`;
-    BY_SHARD.set(shard, known);
-    if (!known.has(key)) known.set(key, await this.features(shard.inputs(start, end), end - start));
-    return known.get(key)!;
+  async ofShard(
+    shard: Shard,
+    key: string,
+    compute: () => Promise<Float32Array<ArrayBuffer>>,
+  ): Promise<Float32Array<ArrayBuffer>> {
+    if (!BY_SHARD.has(shard)) BY_SHARD.set(shard, shard.id === undefined ? new MemoryResults(Infinity) : BY_ID);
+    return remembered(BY_SHARD.get(shard)!, `${this.name} ${shard.id} ${key}`, compute);
   }
 
   /**
@@ -85,17 +88,24 @@ export class FrozenLayers {
     recipe: string,
     compute: () => Promise<Float32Array<ArrayBuffer>>,
   ): Promise<Float32Array<ArrayBuffer>> {
-    const name = `${await this.#nameOf(original)} ${await digest(recipe)}`;
-    const [known] = await this.results.get([name]);
-    if (known) return known;
-    const values = await compute();
-    await this.results.put([{ name, values }]);
-    return values;
+    return remembered(this.results, `${await this.#nameOf(original)} ${await digest(recipe)}`, compute);
   }
 
   async #nameOf({ buffer, byteOffset, byteLength }: Float32Array<ArrayBuffer>): Promise<string> {
     return `${this.name} ${await sha256Hex(new Uint8Array(buffer, byteOffset, byteLength))}`;
   }
+}
+
+async function remembered(
+  results: Results,
+  name: string,
+  compute: () => Promise<Float32Array<ArrayBuffer>>,
+): Promise<Float32Array<ArrayBuffer>> {
+  const [known] = await results.get([name]);
+  if (known) return known;
+  const values = await compute();
+  await results.put([{ name, values }]);
+  return values;
 }
 
 /** Return the values of one of `count` examples, without copying them. */
@@ -137,11 +147,12 @@ export class Features {
 
   /** Compute the features of the examples from `start` to before `end`. */
   async compute(start: number, end: number): Promise<Float32Array<ArrayBuffer>> {
-    const inputs = this.layers ? null : this.shard.inputs(start, end);
+    const { layers, shard } = this;
+    const inputs = layers ? null : shard.inputs(start, end);
     const count = end - start;
     const features = await (inputs
       ? this.engine.features(inputs, count)
-      : this.layers!.ofShard(this.shard, start, end));
+      : layers!.ofShard(shard, `${start} ${end}`, () => layers!.features(shard.inputs(start, end), count)));
     // An engine returns its argument if the model has no frozen layers.
     if (features !== inputs || (inputs.length / count) * this.shard.count <= this.keptValues) {
       for (let at = 0; at < count; at++) this.#kept[start + at] = part(features, count, at);
@@ -160,11 +171,10 @@ export class Features {
     const own = this.ofExamples(indices);
     if (generatedCount === 0) return own;
     const compute = (): Promise<Float32Array<ArrayBuffer>> => this.#ofGenerated(batch);
-    const generated =
-      this.layers === null || recipe === undefined
-        ? await compute()
-        : await this.layers.ofGenerated(this.shard.inputs(indices[0]!, indices[0]! + 1), recipe, compute);
-    return joined([own, generated]);
+    const [{ layers, shard }, first] = [this, indices[0]!];
+    if (layers === null || recipe === undefined) return joined([own, await compute()]);
+    const find = () => layers.ofGenerated(shard.inputs(first, first + 1), recipe, compute);
+    return joined([own, await layers.ofShard(shard, `${first} ${recipe}`, find)]);
   }
 
   async #ofGenerated({ generatedInputs, generatedCount, isThinned }: Batch): Promise<Float32Array<ArrayBuffer>> {

@@ -42,6 +42,8 @@ export type Exhibit =
 
 /** The examples of one user. */
 export interface Shard {
+  /** Identifies the model's inputs for a user's examples. The person's own examples have none. */
+  readonly id?: string;
   readonly count: number;
   readonly exhibit: Exhibit;
   /** Return the model's inputs for the examples from `start` to before `end`, by default for all. */

@@ -20,6 +20,7 @@ import type { TrainerCommand, TrainerEvent } from './trainer';
 import { personalRanges, type Range, readVector } from './user_state';
 
 type GuessCommand = Extract<TrainerCommand, { readonly type: 'guess' }>;
+type Prepared = ReadonlyMap<string, Promise<Uint8Array<ArrayBuffer> | null>>;
 
 export class TaskRunner {
   #current: { readonly lease: string; dropped: boolean; isMasked: boolean } | null = null;
@@ -30,6 +31,8 @@ export class TaskRunner {
   #ownResults = new MemoryResults();
   /** The person's examples as the latest model takes them. They stay the same from round to round. */
   #ownShard: { readonly own: OwnExamples; readonly artifacts: string; readonly shard: Shard } | null = null;
+  /** The objects of the next task, by digest. Reading them from the cache again would take as long as a short task. */
+  #prepared: Prepared = new Map();
   #queue: Promise<void> = Promise.resolve();
 
   constructor(
@@ -50,12 +53,16 @@ export class TaskRunner {
   async prepare(task: Task): Promise<void> {
     const own = ownObjects(task);
     this.objects.need('next task', [task.spec, ...own]);
-    await Promise.allSettled([this.#rounds.get(task.spec), ...own.map((ref) => this.objects.get(ref))]);
+    const round = this.#rounds.get(task.spec);
+    this.#prepared = new Map(own.map((ref) => [ref.sha256, this.objects.get(ref).catch(() => null)]));
+    await Promise.allSettled([round, ...this.#prepared.values()]);
   }
 
   /** Run the task after all tasks and classifications requested before it. The returned promise never rejects. */
   run(lease: string, task: Task): Promise<void> {
-    this.#queue = this.#queue.then(() => this.#run(lease, task));
+    const prepared = this.#prepared;
+    this.#prepared = new Map();
+    this.#queue = this.#queue.then(() => this.#run(lease, task, prepared));
     return this.#queue;
   }
 
@@ -64,10 +71,10 @@ export class TaskRunner {
     if (this.#current?.lease === lease) this.#current.dropped = true;
   }
 
-  async #run(lease: string, task: Task): Promise<void> {
+  async #run(lease: string, task: Task, prepared: Prepared): Promise<void> {
     this.#current = { lease, dropped: false, isMasked: false };
     try {
-      await this.#train(lease, task);
+      await this.#train(lease, task, prepared);
     } catch (error) {
       if (error instanceof Interrupted) this.emit({ type: 'dropped', lease });
       else if (error instanceof RefusalError) this.emit({ type: 'refused', lease, reason: error.message });
@@ -77,7 +84,8 @@ export class TaskRunner {
     }
   }
 
-  async #train(lease: string, task: Task): Promise<void> {
+  async #train(lease: string, task: Task, prepared: Prepared): Promise<void> {
+    const get = async (ref: Ref) => (await prepared.get(ref.sha256)) ?? this.objects.get(ref);
     const started = performance.now();
     let ready = started;
     this.objects.need('task', [task.spec, ...ownObjects(task)]);
@@ -87,12 +95,12 @@ export class TaskRunner {
     const masking = terms && (await import('../privacy/masked_upload'));
     // Load the user's examples even if they are replaced. Otherwise a gateway that withholds them would see who has
     // own ones. A bound task has only a stand-in, and is refused without own ones.
-    const usersShard = task.holder ? null : await this.objects.get(task.shard);
+    const usersShard = task.holder ? null : await get(task.shard);
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
-    const shard = own === null ? taskType.decode(usersShard!) : this.#shardOf(own, round);
-    const state =
-      task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
+    const id = `${spec.artifacts.sha256} ${task.shard.sha256}`;
+    const shard = own === null ? { ...taskType.decode(usersShard!), id } : this.#shardOf(own, round);
+    const state = task.state === null ? null : readVector(await get(task.state), base.length, "the user's state");
     const trainedTask = own === null ? task : { ...task, labels: own.labels };
     const { select } = spec;
     this.emit({

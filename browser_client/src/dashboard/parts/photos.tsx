@@ -109,7 +109,13 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   );
 }
 
-function Step({ photo, copies, images, nameOf }: Correction & { nameOf: (index: number) => string }): JSX.Element {
+function Step({
+  photo,
+  copies,
+  is_thinned,
+  images,
+  nameOf,
+}: Correction & { nameOf: (index: number) => string }): JSX.Element {
   const { user, label, before } = photo;
   return (
     <div class="correction">
@@ -120,6 +126,7 @@ function Step({ photo, copies, images, nameOf }: Correction & { nameOf: (index: 
           <ExternalText>{nameOf(label)}</ExternalText>”. So{' '}
           <Link to={{ view: 'user', run: useRunName(), round: 1, user }}>{user}</Link> trained on the photo and {copies}{' '}
           augmented {copies === 1 ? 'copy' : 'copies'} in round 1.
+          {is_thinned && ' To save time, the model may skip half the patches of a copy.'}
           {images.length <= copies && ` These are the first ${images.length} images.`}
         </p>
       </div>
