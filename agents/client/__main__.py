@@ -18,6 +18,7 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.settings import ProcessSettings, warn_of_misspelled
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import GONE_S, set_by_signals, until
 
@@ -83,6 +84,7 @@ def main() -> None:
     try:
         warn_of_misspelled(log.warning)
         check_crash_points()
+        keep_freed_memory()
         asyncio.run(_run(arguments))
     except FedbusError as error:
         log.error("%s [%s] %s", error.message, error.code, error.hint)

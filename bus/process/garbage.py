@@ -1,4 +1,4 @@
-"""Settings of Python's garbage collector for the programs of fedbus."""
+"""Settings of Python's garbage collector and of the memory allocator, for the programs of fedbus."""
 
 from __future__ import annotations
 
@@ -18,3 +18,11 @@ def collect_rarely() -> None:
     """
     gc.set_threshold(THRESHOLD)
     atexit.register(gc.freeze)
+
+
+def keep_freed_memory() -> None:
+    """Let the C library reuse the memory of large arrays. Otherwise, the system clears new pages for each of them.
+
+    After glibc has freed a block of up to 32 MiB, it keeps smaller ones: see M_MMAP_THRESHOLD in mallopt(3).
+    """
+    bytes(31 << 20)

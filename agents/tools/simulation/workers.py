@@ -29,8 +29,6 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import Any, NamedTuple
 
-import numpy as np
-
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.machine import available_cores
@@ -39,6 +37,7 @@ from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, T
 from fedbus.agents.tools.simulation.processes import ONE_THREAD, FreshProcess, Mailbox, allow_more_files, copy_of
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch, TimeShares
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.garbage import keep_freed_memory
 
 log = logging.getLogger(__name__)
 
@@ -96,7 +95,7 @@ class Elastic:
         self._running = contextlib.ExitStack()
         self._jobs, self._scoring = Stopwatch(), Stopwatch()
         self._began_at, self._cpu_before_s = time.monotonic(), time.process_time()
-        _keep_freed_memory()
+        keep_freed_memory()
 
     def __enter__(self) -> Elastic:
         return self
@@ -430,7 +429,7 @@ def work_on_copy(descriptor: int, *mailboxes: int) -> None:
             return
         del copy
         connection.send("")
-        _keep_freed_memory()
+        keep_freed_memory()
         _work(connection, list(map(Mailbox, mailboxes)), learner)
 
 
@@ -483,14 +482,6 @@ def _receive(connection: Connection, announced: queue.SimpleQueue[bytes]) -> Non
             # A fresh worker also ends the processes that a training function has started.
             os.killpg(0, signal.SIGTERM)
         os._exit(0)
-
-
-def _keep_freed_memory() -> None:
-    """Let the C library reuse the memory of large arrays. Otherwise, the system clears new pages for each of them.
-
-    After glibc has freed a block of up to 32 MiB, it keeps smaller ones: see M_MMAP_THRESHOLD in mallopt(3).
-    """
-    np.empty(31 << 20, np.uint8)
 
 
 def use_one_thread() -> None:

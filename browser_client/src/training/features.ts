@@ -36,10 +36,8 @@ function digest(text: string): Promise<string> {
   return sha256Hex(new TextEncoder().encode(text));
 }
 
-/** The results of `ofShard` for shards with an id, which come again in later rounds. */
-const BY_ID = new MemoryResults();
-/** The same for the person's own examples, for as long as their shard is in use. */
-const BY_SHARD = new WeakMap<Shard, Results>();
+/** The results of `ofShard`. Those of a shard without an id last as long as the shard, others as the device's results. */
+const BY_OWNER = new WeakMap<Shard | Results, Results>();
 
 /** Runs a model's frozen layers, and reuses their results for examples that this device has processed before. */
 export class FrozenLayers {
@@ -75,8 +73,9 @@ export class FrozenLayers {
     key: string,
     compute: () => Promise<Float32Array<ArrayBuffer>>,
   ): Promise<Float32Array<ArrayBuffer>> {
-    if (!BY_SHARD.has(shard)) BY_SHARD.set(shard, shard.id === undefined ? new MemoryResults(Infinity) : BY_ID);
-    return remembered(BY_SHARD.get(shard)!, `${this.name} ${shard.id} ${key}`, compute);
+    const owner = shard.id === undefined ? shard : this.results;
+    if (!BY_OWNER.has(owner)) BY_OWNER.set(owner, new MemoryResults(owner === shard ? Infinity : undefined));
+    return remembered(BY_OWNER.get(owner)!, `${this.name} ${shard.id} ${key}`, compute);
   }
 
   /**

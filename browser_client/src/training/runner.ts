@@ -20,7 +20,9 @@ import type { TrainerCommand, TrainerEvent } from './trainer';
 import { personalRanges, type Range, readVector } from './user_state';
 
 type GuessCommand = Extract<TrainerCommand, { readonly type: 'guess' }>;
-type Prepared = ReadonlyMap<string, Promise<Uint8Array<ArrayBuffer> | null>>;
+
+/** Most bytes of shards in the memory of a headless tab. 2,000 photos of 224 × 224 pixels have 301 MB. */
+const KEPT_SHARD_BYTES = 320 * 2 ** 20;
 
 export class TaskRunner {
   #current: { readonly lease: string; dropped: boolean; isMasked: boolean } | null = null;
@@ -31,8 +33,9 @@ export class TaskRunner {
   #ownResults = new MemoryResults();
   /** The person's examples as the latest model takes them. They stay the same from round to round. */
   #ownShard: { readonly own: OwnExamples; readonly artifacts: string; readonly shard: Shard } | null = null;
-  /** The objects of the next task, by digest. Reading them from the cache again would take as long as a short task. */
-  #prepared: Prepared = new Map();
+  /** The shards of one run that a headless tab keeps in memory, by digest. */
+  readonly #shards = new Map<string, Uint8Array<ArrayBuffer>>();
+  #kept = { run: '', bytes: 0 };
   #queue: Promise<void> = Promise.resolve();
 
   constructor(
@@ -41,6 +44,7 @@ export class TaskRunner {
     private readonly emit: (event: TrainerEvent, transfer?: Transferable[]) => void,
     /** What the frozen layers compute for users' examples. */
     private readonly results: Results = new MemoryResults(),
+    private readonly isHeadless = false,
   ) {
     this.engines = new EnginePool(options, objects, emit);
     this.#rounds = new Rounds(objects, this.engines);
@@ -51,18 +55,14 @@ export class TaskRunner {
    * runs.
    */
   async prepare(task: Task): Promise<void> {
-    const own = ownObjects(task);
+    const own = ownObjects(task).filter(({ sha256 }) => !this.#shards.has(sha256));
     this.objects.need('next task', [task.spec, ...own]);
-    const round = this.#rounds.get(task.spec);
-    this.#prepared = new Map(own.map((ref) => [ref.sha256, this.objects.get(ref).catch(() => null)]));
-    await Promise.allSettled([round, ...this.#prepared.values()]);
+    await Promise.allSettled([this.#rounds.get(task.spec), ...own.map((ref) => this.objects.get(ref))]);
   }
 
   /** Run the task after all tasks and classifications requested before it. The returned promise never rejects. */
   run(lease: string, task: Task): Promise<void> {
-    const prepared = this.#prepared;
-    this.#prepared = new Map();
-    this.#queue = this.#queue.then(() => this.#run(lease, task, prepared));
+    this.#queue = this.#queue.then(() => this.#run(lease, task));
     return this.#queue;
   }
 
@@ -71,10 +71,10 @@ export class TaskRunner {
     if (this.#current?.lease === lease) this.#current.dropped = true;
   }
 
-  async #run(lease: string, task: Task, prepared: Prepared): Promise<void> {
+  async #run(lease: string, task: Task): Promise<void> {
     this.#current = { lease, dropped: false, isMasked: false };
     try {
-      await this.#train(lease, task, prepared);
+      await this.#train(lease, task);
     } catch (error) {
       if (error instanceof Interrupted) this.emit({ type: 'dropped', lease });
       else if (error instanceof RefusalError) this.emit({ type: 'refused', lease, reason: error.message });
@@ -84,8 +84,7 @@ export class TaskRunner {
     }
   }
 
-  async #train(lease: string, task: Task, prepared: Prepared): Promise<void> {
-    const get = async (ref: Ref) => (await prepared.get(ref.sha256)) ?? this.objects.get(ref);
+  async #train(lease: string, task: Task): Promise<void> {
     const started = performance.now();
     let ready = started;
     this.objects.need('task', [task.spec, ...ownObjects(task)]);
@@ -95,18 +94,19 @@ export class TaskRunner {
     const masking = terms && (await import('../privacy/masked_upload'));
     // Load the user's examples even if they are replaced. Otherwise a gateway that withholds them would see who has
     // own ones. A bound task has only a stand-in, and is refused without own ones.
-    const usersShard = task.holder ? null : await get(task.shard);
+    const usersShard = task.holder ? null : await this.#shardBytes(task);
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
     const id = `${spec.artifacts.sha256} ${task.shard.sha256}`;
     const shard = own === null ? { ...taskType.decode(usersShard!), id } : this.#shardOf(own, round);
-    const state = task.state === null ? null : readVector(await get(task.state), base.length, "the user's state");
+    const state =
+      task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
     const trainedTask = own === null ? task : { ...task, labels: own.labels };
     const { select } = spec;
     this.emit({
       type: 'started',
       lease,
-      exhibit: shard.exhibit,
+      exhibit: this.isHeadless ? { type: 'texts', texts: [] } : shard.exhibit,
       tokenizer: manifest.files[TOKENIZER] ?? null,
       classes: manifest.model.classes,
       select,
@@ -141,6 +141,19 @@ export class TaskRunner {
     // The person may have demanded more during the training.
     this.#admission.check(terms);
     this.emit({ type: 'done', lease, ...upload, sha256 }, [upload.bytes.buffer]);
+  }
+
+  /** Return a user's shard. Reading and verifying photos again takes a third of a task whose features are known. */
+  async #shardBytes({ run, shard }: Task): Promise<Uint8Array<ArrayBuffer>> {
+    if (this.#kept.run !== run) {
+      this.#shards.clear();
+      this.#kept = { run, bytes: 0 };
+    }
+    const known = this.#shards.get(shard.sha256);
+    if (known !== undefined) return known;
+    const bytes = await this.objects.get(shard);
+    if (this.isHeadless && (this.#kept.bytes += shard.size) <= KEPT_SHARD_BYTES) this.#shards.set(shard.sha256, bytes);
+    return bytes;
   }
 
   #shardOf(own: OwnExamples, { job: { artifacts }, taskType }: RoundInputs): Shard {

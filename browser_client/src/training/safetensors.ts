@@ -40,7 +40,7 @@ const MAX_TENSORS = 100_000;
  * the tensor.
  */
 export function readImages(file: Uint8Array<ArrayBuffer>): Images {
-  const { shape, data } = readTensor(file, 'images', 'U8', 4);
+  const { shape, data } = findTensor(file, 'images', 'U8', 4);
   const [count, height, width, channels] = shape as [number, number, number, number];
   return { count, height, width, channels, data };
 }

@@ -44,7 +44,7 @@ async function open(settings: TrainerSettings, engines: Engines): Promise<TaskRu
   const cache = await openObjectCache(folder, cacheBytes);
   const objects = new ObjectStore(folder, cache, onDownload, authorizedFetch(token));
   const results = cacheBytes === 0 ? new MemoryResults() : deviceResults();
-  const runner = new TaskRunner(poolOptions(settings, engines), objects, emit, results);
+  const runner = new TaskRunner(poolOptions(settings, engines), objects, emit, results, settings.headless);
   await runner.engines.announce().catch((error: unknown) => {
     if (!(error instanceof EngineChoiceError)) throw error;
     emit({ type: 'unable', reason: `${error.code}: ${error.message}` });

@@ -21,6 +21,8 @@ export interface TrainerSettings extends EngineSettings {
   /** URL of the gateway's folder with objects. It ends in a slash. */
   readonly objectsFolder: string;
   readonly token: string;
+  /** True if the tab only trains, and shows no examples. */
+  readonly headless?: boolean;
 }
 
 export type TrainerCommand =

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { MemoryResults } from '../../src/objects/results';
 import type { Manifest } from '../../src/schemas/generated/manifest';
 import { FrozenLayers, nameLayers } from '../../src/training/features';
+import type { Shard } from '../../src/training/kind';
 
 /** Frozen layers that return the double of each value, and record the inputs that they process. */
 function doubling() {
@@ -41,6 +42,17 @@ test('generated examples are computed once for each original and recipe', async 
     found.push(...(await layers.ofGenerated(original, recipe, compute)));
   }
   expect(found).toEqual([1, 2, 3, 1, 2]);
+});
+
+test('a later task finds the features of a shard by its id, and own examples share none', async () => {
+  const results = new MemoryResults();
+  let computed = 0;
+  const found = [];
+  for (const id of ['a', 'b', 'a', undefined, undefined]) {
+    const layers = new FrozenLayers(doubling(), 'layers', results);
+    found.push(...(await layers.ofShard({ id } as Shard, '0 6', async () => Float32Array.of(++computed))));
+  }
+  expect(found).toEqual([1, 2, 1, 3, 4]);
 });
 
 test('frozen layers do not use the results of others', async () => {
