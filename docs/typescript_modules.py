@@ -23,6 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
 from fedbus.agents.core.client_protocol.runs import RunLine
 from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.task import MAX_JOINED
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
@@ -107,6 +108,7 @@ MODULES = {
             "REGRESSION": ("The task type of models that estimate a quantity.", REGRESSION),
             "ORT_TRAINING": ("The set of files for the training build of onnxruntime.", ORT_TRAINING),
             "STEP": ("The set of files with a whole training step in standard operators.", STEP),
+            "MAX_JOINED": ("Most repeated examples in one step.", MAX_JOINED),
             "STEP_VIT": ("The set of files with the frozen layers of a ViT for the page's own kernels.", STEP_VIT),
             "VIT_PREFIX": ("The role of the file with these layers.", VIT_PREFIX),
             "STEP_HALF": ("The set of files with the same step for GPUs that compute in float16.", STEP_HALF),

@@ -136,7 +136,7 @@ async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared],
                 manifest = await read_document(bus, spec.artifacts, ArtifactManifest)
                 batch = await asyncio.to_thread(_batch, images, each, spec, manifest.images)
                 correction = Correction(
-                    photo=photo, copies=spec.augmentations, is_thinned=spec.copy_patches == "half", images=batch
+                    photo=photo, copies=spec.augmentations, is_thinned=spec.corrections == "fast", images=batch
                 )
     filled = tuple(
         PhotoGroup(outcome=outcome, count=len(group), photos=tuple(filter(None, map(photos.get, group[:MAX_PHOTOS]))))

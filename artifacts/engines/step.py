@@ -89,6 +89,14 @@ class StepEngine(SessionEngine):
             raise EngineError(f"a batch of {len(features)} examples has {len(labels)} labels")
         return self.advance(self.task_feeds(), features, targets)
 
+    def train_summed(self, features: Floats, labels: NDArray[np.int64]) -> float:
+        """Like `train_step`, but with n times the learning rate, so that the steps of n examples add up."""
+        feeds = self.task_feeds()
+        rate, feeds[RATE] = feeds[RATE], np.array(feeds[RATE] * len(labels), np.float32)
+        loss = self.train_step(features, labels)
+        feeds[RATE] = rate
+        return loss
+
     def advance(self, feeds: dict[str, Any], features: Floats, targets: Floats) -> float:
         """Take a step for a task with these `task_feeds`, and replace those that it changes.
 

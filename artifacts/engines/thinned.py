@@ -1,4 +1,4 @@
-"""Make the frozen layers of a Vision Transformer skip patches, for the setting ``copy_patches``."""
+"""Make the frozen layers of a Vision Transformer skip patches, for the setting ``corrections``."""
 
 from __future__ import annotations
 

@@ -42,13 +42,13 @@ from fedbus.data.preparing.options import Preparation
 
 LABELLING = LabellingSpec(provider="model", model=EXAMPLE_MODEL)
 HELD_OUT_SHARE = 0.2
-_DEMO = {"encoding": ENCODING, "copy_patches": "half"}
+_DEMO = {"encoding": ENCODING, "corrections": "fast"}
 _UNCHANGED = {"flip": False, "shift": 0, "brightness": 0, "contrast": 0, "per_image": True}
 _UPRIGHT = {"cos": [1 << 16], "sin": [0], "inverse_scale": [1 << 16]}
 VARIANTS: dict[str, dict[str, Any]] = {
     "demo": {"training": _DEMO},
-    "float32": {"training": {"copy_patches": "half"}},
-    "whole-copies": {},
+    "float32": {"training": {"corrections": "fast"}},
+    "exact": {},
     "fedavg": {"strategy": "fedavg"},
     "one-copy": {"training": {**_DEMO, "augmentations": 1}},
     # A copy that equals its photo does not change the step. With `augmentations` 0, no right photos would be repeated.

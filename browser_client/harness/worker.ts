@@ -56,6 +56,10 @@ class RecordingEngine implements Engine {
     return this.engine.trainStep(features, targets);
   }
 
+  trainSummed(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number> {
+    return this.engine.trainSummed!(features, targets);
+  }
+
   begin(base: Float32Array, learningRate: number): Promise<void> {
     return this.engine.begin(base, learningRate);
   }

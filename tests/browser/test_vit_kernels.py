@@ -102,25 +102,27 @@ async def test_features_agree_with_torch_for_any_threads_and_batch(answer: dict[
     assert answer["answers"] == 6, "two further threads load, and take part in two passes"
 
 
-async def test_a_tab_without_isolation_trains_on_half_the_patches_as_a_native_client_does(
+async def test_a_tab_without_isolation_makes_fast_corrections_as_a_native_client_does(
     chromium: Browser, harness_page: Path, built_once: BuiltOnce
 ) -> None:
-    folder, images = small_vit_artifacts(built_once), _random.integers(0, 256, (2, SIDE, SIDE, 3), np.uint8)
+    folder, images = small_vit_artifacts(built_once), _random.integers(0, 256, (5, SIDE, SIDE, 3), np.uint8)
     manifest = load_manifest(folder)
     paths, kind = artifact_paths(manifest, folder), open_task_type(manifest.kind, manifest.model)
     engine, base = open_remembering(manifest, paths, choice=choose()), np.fromfile(paths["trainable"], "<f4")
     engine.begin(base, None)
-    labels = tuple(engine.predict(engine.features(kind.inputs(images))).argmin(1).tolist())
+    logits = engine.predict(engine.features(kind.inputs(images)))
+    labels = (*logits[:2].argmin(1).tolist(), *logits[2:].argmax(1).tolist())
     recorded = recorded_examples(
-        folder, images, labels, learning_rate=0.001, epochs=1, augmentations=6, copy_patches="half"
+        folder, images, labels, learning_rate=0.001, epochs=1, augmentations=6, corrections="fast"
     )
     recorded = replace(recorded, task=recorded.task.model_copy(update={"seed": FROM_IMAGES}))
     (tab,) = await harness(chromium, harness_page, recorded)
 
-    def difference(patches: str) -> float:
-        spec = recorded.spec.model_copy(update={"copy_patches": patches})
+    def difference(corrections: str) -> float:
+        spec = recorded.spec.model_copy(update={"corrections": corrections})
         native = run_task(TaskInputs(recorded.task, spec, images, base), kind, engine, lambda _: None, lambda: 0.0)
         assert tab["metrics"]["trained_images"] == native.metrics.trained_images == 2 * 7
         return np.linalg.norm(delta_of(tab) - native.delta) / np.linalg.norm(native.delta)
 
-    assert difference("half") < 0.03 < difference("all") / 2
+    assert len(tab["metrics"]["losses"]) == 2 + 1
+    assert difference("fast") < 0.03 < difference("exact") / 2

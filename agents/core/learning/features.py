@@ -55,6 +55,7 @@ class RememberedFeatures:
         self._engine, self._frozen = engine, frozen
         self.begin, self.predict = engine.begin, engine.predict
         self.train_step, self.parameters = engine.train_step, engine.parameters
+        self.train_summed = getattr(engine, "train_summed", None)
         self.has_frozen_layers = frozen is not None
 
     def features(self, inputs: Tensor, /) -> Tensor:

@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import islice
+from itertools import groupby, islice
 from typing import Literal, NamedTuple, Protocol, TypeVar
 
 import numpy as np
@@ -34,6 +34,8 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 
 T = TypeVar("T")
+MAX_JOINED = 20
+"""Most repeated examples in one step. Their gradients add up, so many similar ones would overshoot."""
 _PREDICTED_VALUES = 1 << 22
 """Largest number of values for which several users' examples are predicted together: 16 MB as float32."""
 _GROUP_VALUES = 1 << 25
@@ -145,8 +147,11 @@ def run_task(
     trainer = method.trainer(engine)
     losses: list[float] = []
     trained = 0
-    for features, targets, counted in _training_steps(inputs, predicted, task_type):
-        losses.append(trainer.train_step(features, targets))
+    may_sum = inputs.spec.corrections == "fast" and not inputs.spec.ditto
+    train_summed = getattr(trainer, "train_summed", None) if may_sum else None
+    planned = _training_steps(inputs, predicted, task_type)
+    for features, targets, counted in _with_joined_repetitions(planned) if train_summed else planned:
+        losses.append((train_summed if train_summed and not counted else trainer.train_step)(features, targets))
         trained += counted
         progress(TaskProgress("train", count, predicted.mismatched, trained, _finite_or_none(losses[-1])))
     delta, state = method.result(trainer.parameters() if losses else method.start, len(losses))
@@ -248,6 +253,16 @@ def _training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskTyp
         trained += step.counted
         if inputs.is_over(trained):
             return
+
+
+def _with_joined_repetitions(steps: Iterable[Step]) -> Iterator[Step]:
+    """Join the steps that only repeat examples. For a large head, one example takes nearly as long as many."""
+    for is_repetition, group in groupby(steps, lambda step: not step.counted):
+        if not is_repetition:
+            yield from group
+        while part := list(islice(group, MAX_JOINED)):
+            features, targets, _ = zip(*part, strict=True)
+            yield Step(np.concatenate(features), np.concatenate(targets), 0)
 
 
 def _metrics(

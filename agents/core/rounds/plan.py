@@ -485,7 +485,7 @@ def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
         # Clients of earlier versions do not know this field. The tasks' seed says the same.
         augmentation=training.augmentation.model_copy(update={"per_image": False}),
         time_limit_s=training.time_limit_s,
-        copy_patches=training.copy_patches,
+        corrections=training.corrections,
         encoding=started.config.encoding,
         protection=plan.for_clients,
         has_control=has_control,

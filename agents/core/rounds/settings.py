@@ -248,9 +248,9 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
         )
     if config.strategy == Whitened.NAME:
         _check_head(Whitened.model_validate(config.strategy_settings), manifest)
-    if training.copy_patches == "half" and VIT_PREFIX not in manifest.files:
+    if training.corrections == "fast" and VIT_PREFIX not in manifest.files:
         raise SettingsConflictError(
-            f"--copy-patches half needs a ViT whose frozen layers are int8, and {manifest.name} is another model",
+            f"--corrections fast needs a ViT whose frozen layers are int8, and {manifest.name} is another model",
             hint="leave it out, or build one: fedbus artifacts build --model NAME --train head --backbone-dtype int8",
         )
     if not training.personal:

@@ -285,10 +285,10 @@ class TrainingSpec(LocalMethods):
     stragglers: StragglerSpec | None = setting(
         None, "Slow clients that train only some of the epochs.", group="Experiments"
     )
-    copy_patches: Literal["all", "half"] = setting(
-        "all",
-        "Patches of an augmented copy that the frozen layers of a ViT have to compute: all, or half, which is twice "
-        "as fast. With half, an image weighs as much as all its copies.",
+    corrections: Literal["exact", "fast"] = setting(
+        "exact",
+        "How a ViT trains on misclassified images: exact or fast. With fast, an image weighs as much as all its "
+        "copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step.",
     )
 
 

@@ -84,7 +84,7 @@ class TaskSpec(LocalMethods):
         "norms; they keep the values of the plain step, and their control variates are 0",
         ge=0,
     )
-    copy_patches: Literal["all", "half"] = _as_in_run(TrainingSpec, "copy_patches")
+    corrections: Literal["exact", "fast"] = _as_in_run(TrainingSpec, "corrections")
 
     @property
     def steps(self) -> Steps:

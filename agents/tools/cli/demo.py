@@ -97,7 +97,7 @@ NEWEST = "newest"
     },
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
     encoding={"default_text": f"float32, or {ENCODING} with the strategy whitened"},
-    copy_patches={"default_text": "all, or half for a ViT with the strategy whitened"},
+    corrections={"default_text": "exact, or fast for a ViT with the strategy whitened"},
 )
 def demo(
     clients: Annotated[

@@ -49,5 +49,5 @@ def with_demo_choices(settings: Settings) -> Settings:
         choose("training.encoding", ENCODING, f"--encoding {ENCODING}, which makes the updates small enough to record")
         has_copies = given.get("training.augmentations") != 0 and given.get("training.select") != "all"
         if has_copies and VIT_PREFIX in load_manifest(artifacts, verify=False).files:
-            choose("training.copy_patches", "half", "--copy-patches half, which halves the time for the copies")
+            choose("training.corrections", "fast", "--corrections fast, which skips half the patches of each copy")
     return tables_merged(settings, nested(chosen))

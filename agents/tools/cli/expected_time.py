@@ -40,7 +40,7 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
     native_s = min(timeit.repeat(lambda: engine.features(example), number=1, repeat=3))
     each_s = native_s * ((KERNELS_FACTOR if VIT_PREFIX in manifest.files else BROWSER_FACTOR) if mix.browser else 1)
     count = min(config.users * config.images_per_user, len(load_dataset(sources.users, verify=False)))
-    copies = WRONG_SHARE * steps.augmentations / (2 if config.training.copy_patches == "half" else 1)
+    copies = WRONG_SHARE * steps.augmentations / (2 if config.training.corrections == "fast" else 1)
     first_s = count * config.fraction * (1 + copies) * each_s / min(cores, mix.native + cores * mix.browser)
     held_out = len(load_dataset(sources.users.parent / HELD_OUT, verify=False)) if labels_held_out else 0
     # The evaluator measures the base model during the labelling.

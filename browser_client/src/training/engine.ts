@@ -29,6 +29,8 @@ export interface Engine {
   trainStep(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number>;
   /** Like `trainStep`, but with a target weight for each output. Only engines with a step's graph have it. */
   trainTowards?(features: Float32Array<ArrayBuffer>, targets: Float32Array): Promise<number>;
+  /** Like `trainStep`, but with n times the learning rate, so that the steps of n examples add up. */
+  trainSummed?(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number>;
   /** Return a copy of the trainable parameters. */
   parameters(): Promise<Float32Array<ArrayBuffer>>;
   /** Free the engine's memory. It must not be used afterwards. */

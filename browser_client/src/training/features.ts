@@ -5,6 +5,7 @@
 import { MemoryResults, type Results } from '../objects/results';
 import { sha256Hex } from '../objects/store';
 import { bytesOf } from '../schemas/bytes';
+import { MAX_JOINED } from '../schemas/generated/constants';
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Ref } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
@@ -194,6 +195,22 @@ export interface Step {
   readonly examples: number;
   readonly features: Float32Array<ArrayBuffer>;
   readonly targets: readonly number[];
+}
+
+/** Join the steps that only repeat examples. For a large head, one example takes nearly as long as many. */
+export async function* withJoinedRepetitions(steps: AsyncIterable<Step>): AsyncGenerator<Step> {
+  const waiting: Step[] = [];
+  const asOne = (parts: Step[]): Step => ({
+    examples: 0,
+    features: joined(parts.map(({ features }) => features)),
+    targets: parts.flatMap(({ targets }) => targets),
+  });
+  for await (const step of steps) {
+    if (waiting.length >= (step.examples > 0 ? 1 : MAX_JOINED)) yield asOne(waiting.splice(0));
+    if (step.examples > 0) yield step;
+    else waiting.push(step);
+  }
+  if (waiting.length > 0) yield asOne(waiting);
 }
 
 /** The training steps of a task, with the features that the trained layers take. */

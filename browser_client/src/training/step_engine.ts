@@ -129,6 +129,15 @@ class StepEngine implements Engine {
     return this.trainTowards(features, softTargets(labels, this.spec.outputs.at(-1)!, this.manifest.label_smoothing));
   }
 
+  async trainSummed(features: Float32Array<ArrayBuffer>, labels: readonly number[]): Promise<number> {
+    const feeds = this.#currentFeeds();
+    const rate = feeds.learning_rate!;
+    feeds.learning_rate = this.#tensor(Float32Array.of(labels.length * Number(rate.data[0])), []);
+    const loss = await this.trainStep(features, labels);
+    feeds.learning_rate = rate;
+    return loss;
+  }
+
   async trainTowards(features: Float32Array<ArrayBuffer>, targets: Float32Array): Promise<number> {
     const feeds = this.#currentFeeds();
     const { features: shape, outputs, state } = this.spec;

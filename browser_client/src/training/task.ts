@@ -3,7 +3,7 @@ import { CheckError } from '../schemas/checks';
 import { MAX_LOSSES } from '../schemas/generated/constants';
 import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
-import { Features, type FrozenLayers, TrainingSteps } from './features';
+import { Features, type FrozenLayers, TrainingSteps, withJoinedRepetitions } from './features';
 import type { Shard, TaskType } from './kind';
 import { CorrectedSteps, correctsSteps } from './local_steps';
 import { selectExamples } from './selection';
@@ -124,8 +124,12 @@ export async function runTask(
   const drift = spec.has_control ? difference(control, state, base.length) : null;
   const pull = { strength: spec.proximal, anchor: base };
   const corrected = correctsSteps(spec) ? new CorrectedSteps(engine, spec, base, pull, drift) : null;
-  for await (const { examples, features, targets } of steps.epochs(epochs)) {
-    const loss = await (corrected ?? engine).trainStep(features, targets);
+  const sums = spec.corrections === 'fast' && spec.ditto === 0 && corrected === null && engine.trainSummed;
+  const planned = steps.epochs(epochs);
+  for await (const { examples, features, targets } of sums ? withJoinedRepetitions(planned) : planned) {
+    const loss = await (sums && examples === 0
+      ? engine.trainSummed!(features, targets)
+      : (corrected ?? engine).trainStep(features, targets));
     losses.push(loss);
     trained += examples;
     const share = trained / toTrain;

@@ -43,8 +43,8 @@ export function difference(
   second: Float32Array | null,
   count: number,
 ): Float32Array<ArrayBuffer> {
-  const result = new Float32Array(count);
-  for (let at = 0; at < count; at++) result[at] = (first?.[at] ?? 0) - (second?.[at] ?? 0);
+  const result = first === null ? new Float32Array(count) : first.slice(0, count);
+  if (second !== null) for (let at = 0; at < count; at++) result[at]! -= second[at]!;
   return result;
 }
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
 import torch
 from safetensors.torch import load_file
@@ -64,3 +65,17 @@ def test_the_native_engine_skips_the_black_squares_of_a_chessboard(folder: Path)
     features = StepEngine(manifest, artifact_paths(manifest, folder)).thinned_features(PIXELS)
     assert error_of(features, is_thinned=True) < 0.04
     assert error_of(features, is_thinned=False) > 0.1
+
+
+def test_a_summed_step_goes_as_far_as_single_small_steps(folder: Path) -> None:
+    paths = artifact_paths(manifest := load_manifest(folder), folder)
+    engine, base, labels = StepEngine(manifest, paths), np.fromfile(paths["trainable"], "<f4"), np.arange(5)
+    features = engine.features(PIXELS)
+    engine.begin(base, 1e-4)
+    for at in labels:
+        engine.train_step(features[[at]], labels[[at]])
+    single = engine.parameters() - base
+    engine.begin(base, 1e-4)
+    engine.train_summed(features[:4], labels[:4])
+    engine.train_step(features[4:], labels[4:])
+    assert np.linalg.norm(engine.parameters() - base - single) < 0.02 * np.linalg.norm(single)

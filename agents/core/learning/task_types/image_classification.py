@@ -54,7 +54,7 @@ class ImageClassification(TaskType):
             return
         if task.seed == FROM_IMAGES and spec.augmentations:
             # Thinned copies are less like their image, so the image gets half of the step's weight.
-            times = spec.augmentations if spec.copy_patches == "half" else 1
+            times = spec.augmentations if spec.corrections == "fast" else 1
             for at in chosen:
                 copies = self._copies_of(np.ascontiguousarray(examples[at]), spec)
                 targets = np.full(times + spec.augmentations, task.labels[at], np.int64)
@@ -79,7 +79,7 @@ class ImageClassification(TaskType):
             return self.inputs(batch[1:])
 
         recipe = f"{spec.augmentations} {spec.augmentation.model_dump_json()} {image.shape}"
-        are_thinned = spec.copy_patches == "half"
+        are_thinned = spec.corrections == "fast"
         recipe += " thinned" * are_thinned
         return Copies(hashlib.sha256(recipe.encode() + image.tobytes()).digest(), make, are_thinned)
 

@@ -35,6 +35,8 @@ export const REGRESSION = 'regression';
 export const ORT_TRAINING = 'ort-training';
 /** The set of files with a whole training step in standard operators. */
 export const STEP = 'step';
+/** Most repeated examples in one step. */
+export const MAX_JOINED = 20;
 /** The set of files with the frozen layers of a ViT for the page's own kernels. */
 export const STEP_VIT = 'step-vit';
 /** The role of the file with these layers. */

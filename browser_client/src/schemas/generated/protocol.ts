@@ -144,7 +144,7 @@ export const TaskSpec = record({
   control: optional(Ref),
   protection: optional(TaskProtection),
   statistics: withDefault(integer(0), 0),
-  copy_patches: withDefault(literal('all', 'half'), 'all'),
+  corrections: withDefault(literal('exact', 'fast'), 'exact'),
 });
 export type TaskSpec = Checked<typeof TaskSpec>;
 

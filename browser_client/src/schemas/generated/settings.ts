@@ -41,7 +41,7 @@ export const SETTING_HELP = {
   'training.learning_rate_decay': 'Multiply the learning rate by this after every round.',
   'training.encoding': 'Encoding of uploaded updates: float32, float16, int8 or topk:FRACTION.',
   'training.time_limit_s': 'Seconds after which a client ends its training with the current step, and uploads what it has trained.',
-  'training.copy_patches': 'Patches of an augmented copy that the frozen layers of a ViT have to compute: all, or half, which is twice as fast. With half, an image weighs as much as all its copies.',
+  'training.corrections': 'How a ViT trains on misclassified images: exact or fast. With fast, an image weighs as much as all its copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step.',
   'training.stragglers.fraction': 'Fraction of each round\'s users who are slow, and train only some of the epochs.',
   'training.stragglers.drop': 'With stragglers: slow users get no task, as if the server dropped their updates.',
   'asynchronous.buffer': 'Train asynchronously: make a new model from this many updates, without waiting for slow clients.',

@@ -46,7 +46,7 @@ function* augmentedBatches(
   spec: TaskSpec,
 ): Iterable<Batch> {
   const { augmentations, augmentation } = spec;
-  const isThinned = task.seed === FROM_IMAGES && augmentations > 0 && spec.copy_patches === 'half';
+  const isThinned = task.seed === FROM_IMAGES && augmentations > 0 && spec.corrections === 'fast';
   const recipe = JSON.stringify([augmentations, augmentation, ...(isThinned ? ['thinned'] : [])]);
   // Thinned copies are less like their image, so the image gets half of the step's weight.
   const times = isThinned ? augmentations : 1;

@@ -123,8 +123,8 @@ def test_the_demo_chooses_it_for_heads_that_know_imagenet(tmp_path, manifest, ex
 @pytest.mark.parametrize(
     ("given", "training"),
     [
-        ({}, {"encoding": ENCODING, "copy_patches": "half"}),
-        ({"training": {"encoding": "int8", "copy_patches": "all"}}, {"encoding": "int8", "copy_patches": "all"}),
+        ({}, {"encoding": ENCODING, "corrections": "fast"}),
+        ({"training": {"encoding": "int8", "corrections": "exact"}}, {"encoding": "int8", "corrections": "exact"}),
         ({"training": {"augmentations": 0}}, {"encoding": ENCODING, "augmentations": 0}),
         ({"strategy": "median"}, None),
         ({"protection": {"epsilon": 8}}, None),
@@ -141,8 +141,8 @@ def test_the_demo_records_all_updates_of_the_main_job():
     assert 100 * 10 * encoded_size(ENCODING, with_head(1000, 768).trainable_count) <= MOST_RECORDED_BYTES
 
 
-def test_half_of_the_patches_needs_a_vit():
-    run = config().model_copy(update={"training": config().training.model_copy(update={"copy_patches": "half"})})
+def test_fast_corrections_need_a_vit():
+    run = config().model_copy(update={"training": config().training.model_copy(update={"corrections": "fast"})})
     with pytest.raises(SettingsConflictError, match="needs a ViT"):
         check_methods(run, with_head(1000, 768))
 
