@@ -2,6 +2,7 @@
 
 This script starts fedbus in a temporary folder, opens the dashboard in Chromium, and writes each view to docs/pictures
 as a PNG with 256 colours. ``make screenshots ARGS="NAME …"`` takes only the screenshots with these names.
+``ARGS=runs/NAME/report.html`` takes the picture of corrected photos from a report of ``make scenario``.
 """
 
 from __future__ import annotations
@@ -414,8 +415,22 @@ async def lesson() -> None:
     await give_lesson(default_folder(), ("sneaker", "bag"), camera, 12, on_screen)
 
 
+async def corrected(report: Path) -> None:
+    """Take the card with the photos of a report, as a JPEG."""
+    async with async_playwright() as playwright:
+        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
+        page = await browser.new_page(viewport={"width": WIDTH, "height": 1000}, color_scheme="light")
+        await page.goto(report.resolve().as_uri())
+        await expect(page.locator("#photos canvas").last).to_have_attribute("width", "224")
+        await page.locator("#photos").screenshot(path=FOLDER / "corrected.jpg", quality=90)
+        await browser.close()
+
+
 async def main(names: list[str]) -> None:
     """Take the screenshots with these names, or all."""
+    if names and names[0].endswith(".html"):
+        await corrected(Path(names[0]))
+        return
     for name in LEAKS:
         if not names or name in names:
             await leak(name)

@@ -42,18 +42,19 @@ from fedbus.data.preparing.options import Preparation
 
 LABELLING = LabellingSpec(provider="model", model=EXAMPLE_MODEL)
 HELD_OUT_SHARE = 0.2
-_DEMO = {"encoding": ENCODING, "corrections": "fast"}
+_ROWS = f"{ENCODING}/768"
+_DEMO = {"encoding": _ROWS, "corrections": "fast"}
 _UNCHANGED = {"flip": False, "shift": 0, "brightness": 0, "contrast": 0, "per_image": True}
 _UPRIGHT = {"cos": [1 << 16], "sin": [0], "inverse_scale": [1 << 16]}
 VARIANTS: dict[str, dict[str, Any]] = {
     "demo": {"training": _DEMO},
     "float32": {"training": {"corrections": "fast"}},
+    "single-values": {"training": {**_DEMO, "encoding": ENCODING}},
     "exact": {},
     "fedavg": {"strategy": "fedavg"},
-    "one-copy": {"training": {**_DEMO, "augmentations": 1}},
     # A copy that equals its photo does not change the step. With `augmentations` 0, no right photos would be repeated.
-    "no-copies": {"training": {"encoding": ENCODING, "augmentations": 1, "augmentation": _UNCHANGED | _UPRIGHT}},
-    "no-repetition": {"training": {"encoding": ENCODING, "augmentations": 0}},
+    "no-copies": {"training": {"encoding": _ROWS, "augmentations": 1, "augmentation": _UNCHANGED | _UPRIGHT}},
+    "no-repetition": {"training": {"encoding": _ROWS, "augmentations": 0}},
 }
 """The compared settings. The strategy is ``whitened`` unless they name one."""
 

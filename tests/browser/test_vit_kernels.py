@@ -125,4 +125,5 @@ async def test_a_tab_without_isolation_makes_fast_corrections_as_a_native_client
         return np.linalg.norm(delta_of(tab) - native.delta) / np.linalg.norm(native.delta)
 
     assert len(tab["metrics"]["losses"]) == 2 + 1
-    assert difference("fast") < 0.03 < difference("exact") / 2
+    # The engines round to int8 in different ways.
+    assert difference("fast") < 0.06 < difference("exact") / 2

@@ -230,7 +230,7 @@ def encoding_cases() -> list[dict[str, object]]:
             "bytes": base64.b64encode(encode_update(delta, encoding)).decode(),
         }
         for name, delta in deltas.items()
-        for encoding in ("float32", "float16", "int8", "topk:0.1", "topk:1")
+        for encoding in ("float32", "float16", "int8", "topk:0.1", "topk:1", "topk:0.4/3")
     ]
 
 

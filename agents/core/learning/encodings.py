@@ -18,6 +18,9 @@ model's manifest lists the parameters. All numbers are little-endian. There is n
     The ``k = max(1, ceil(F * n - 1e-9))`` values of largest magnitude, for a fraction 0 < F <= 1. Of values with the
     same magnitude, those with the lowest indices are kept. The bytes are ``k`` uint32 indices in strictly ascending
     order, then their ``k`` float32 values. All other values decode to 0. Size ``8 * k``.
+``topk:F/W``
+    The same bytes, but it keeps whole rows of ``W`` consecutive values, for 1 <= W <= 99999. Each value counts with the
+    largest magnitude in its row. The last row may be shorter.
 ``masked``
     The encoding of protected runs, which ``fedbus.agents.core.privacy.masks`` writes. The server cannot decode a
     single update. Size ``8 * (n + 3)``.
@@ -51,7 +54,7 @@ BLOCK = 1024
 """Values that share a scale in ``int8``."""
 HALF_MAX = 65504.0
 """The largest finite float16."""
-_FRACTION = re.compile(r"topk:((?:0|1)(?:\.[0-9]{1,9})?)")
+_FRACTION = re.compile(r"topk:((?:0|1)(?:\.[0-9]{1,9})?)(?:/([1-9][0-9]{0,4}))?")
 
 Buffer = bytes | bytearray | memoryview | NDArray[np.uint8]
 UpdatePart = tuple[slice | NDArray[np.uint32], NDArray[np.float32]]
@@ -88,10 +91,11 @@ class UnknownEncodingError(FedbusError):
 
 @dataclass(frozen=True)
 class Encoding:
-    """A parsed encoding: its kind, and the fraction of values that ``topk`` keeps."""
+    """A parsed encoding: its kind, the fraction of values that ``topk`` keeps, and the values in one of its rows."""
 
     kind: str
     fraction: float = 1.0
+    row: int = 1
 
     def kept(self, n: int) -> int:
         """Return how many of ``n`` values ``topk`` keeps."""
@@ -109,7 +113,7 @@ def parse_encoding(encoding: str) -> Encoding:
         return Encoding(encoding)
     match = _FRACTION.fullmatch(encoding)
     if match and 0 < (fraction := float(match[1])) <= 1:
-        return Encoding("topk", fraction)
+        return Encoding("topk", fraction, int(match[2] or 1))
     raise UnknownEncodingError(
         f"unknown encoding {encoding!r} of updates", hint="use float32, float16, int8 or topk:F with 0 < F <= 1"
     )
@@ -156,7 +160,7 @@ def encode_update(delta: NDArray[np.float32], encoding: str) -> bytes:
         case "int8":
             return _encode_int8(delta)
         case _:
-            return _encode_topk(delta, parsed.kept(len(delta)))
+            return _encode_topk(delta, parsed.kept(len(delta)), parsed.row)
 
 
 def _encode_half(delta: NDArray[np.float32]) -> bytes:
@@ -178,10 +182,12 @@ def _encode_int8(delta: NDArray[np.float32]) -> bytes:
     return bytes(scales.tobytes() + quantised.reshape(-1)[: len(delta)].tobytes())
 
 
-def _encode_topk(delta: NDArray[np.float32], kept: int) -> bytes:
+def _encode_topk(delta: NDArray[np.float32], kept: int, row: int) -> bytes:
     if kept == 0:
         return b""
     magnitude = np.abs(delta)
+    if row > 1:
+        magnitude = np.maximum.reduceat(magnitude, np.arange(0, len(delta), row)).repeat(row)[: len(delta)]
     threshold = np.partition(magnitude, len(delta) - kept)[len(delta) - kept]
     above = np.flatnonzero(magnitude > threshold)
     ties = np.flatnonzero(magnitude == threshold)[: kept - len(above)]

@@ -270,7 +270,7 @@ class TrainingSpec(LocalMethods):
     )
     encoding: str = setting(
         "float32",
-        "Encoding of uploaded updates: float32, float16, int8 or topk:FRACTION.",
+        "Encoding of uploaded updates: float32, float16, int8, topk:FRACTION or topk:FRACTION/ROW_LENGTH.",
         max_length=32,
         always_stored=True,
     )

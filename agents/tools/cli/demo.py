@@ -96,7 +96,7 @@ NEWEST = "newest"
         "fedbus data prepare wrote."
     },
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
-    encoding={"default_text": f"float32, or {ENCODING} with the strategy whitened"},
+    encoding={"default_text": f"float32, or {ENCODING} in rows of the head with the strategy whitened"},
     corrections={"default_text": "exact, or fast for a ViT with the strategy whitened"},
 )
 def demo(

@@ -46,8 +46,11 @@ def with_demo_choices(settings: Settings) -> Settings:
     if strategy:
         choose("strategy", strategy, f"--strategy {strategy}, which forgets less than fedavg")
     if strategy == Whitened.NAME == given.get("strategy", strategy):
-        choose("training.encoding", ENCODING, f"--encoding {ENCODING}, which makes the updates small enough to record")
+        manifest = load_manifest(artifacts, verify=False)
+        # A row that is cut leaves the directions of the user's features, and whitening magnifies that error.
+        encoding = f"{ENCODING}/{manifest.trainable[0].shape[1]}"
+        choose("training.encoding", encoding, f"--encoding {encoding}, which sends only the classes that change most")
         has_copies = given.get("training.augmentations") != 0 and given.get("training.select") != "all"
-        if has_copies and VIT_PREFIX in load_manifest(artifacts, verify=False).files:
+        if has_copies and VIT_PREFIX in manifest.files:
             choose("training.corrections", "fast", "--corrections fast, which skips half the patches of each copy")
     return tables_merged(settings, nested(chosen))

@@ -68,7 +68,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         # Late and repeated updates are rejected in normal operation, so they get no line.
         case UpdateRejected() as data if data.code not in HARMLESS_REJECTIONS:
             return _rejected(data, view)
-        # A long round is extended as long as its clients make progress. That is no reason for concern.
+        # A healthy long round is also extended. That needs no warning.
         case RoundExtended(progress=False) as data:
             return f"round {data.round}: no quorum yet, extended until {data.deadline.astimezone():%H:%M:%S}"
         case RoundClosed(reason="deadline") as data:
@@ -218,7 +218,7 @@ def _evaluated(data: ModelEvaluated, view: RunView) -> str:
         return f"base model: {metric.named(data.base.value)} on {data.images} held-out {noun_of(view)}{further}"
     round_, gain = view.rounds[data.round], metric.change(data.updated.value - data.base.value)
     rejected = f", {round_.rejections} rejected" if round_.rejections else ""
-    # The first round is planned only after the labelling, which is no part of it.
+    # Leave out the labelling, for which the plan of the first round waits.
     seconds = seconds_between(round_.planned_at, round_.published_at) if data.round == 1 else round_.seconds
     took = f", {seconds:.1f} s" if seconds is not None else ""
     backdoor = "" if data.updated.backdoor is None else f"backdoor {data.updated.backdoor:.1%}, "

@@ -23,8 +23,8 @@ export function encodeUpdate(delta: Float32Array<ArrayBuffer>, encoding: string)
   if (encoding === 'float32') return new Uint8Array(delta.buffer, delta.byteOffset, delta.byteLength);
   if (encoding === 'float16') return new Uint8Array(Uint16Array.from(delta, halfBits).buffer);
   if (encoding === 'int8') return encodeInt8(delta);
-  const fraction = Number(/^topk:((?:0|1)(?:\.[0-9]{1,9})?)$/.exec(encoding)?.[1]);
-  if (fraction > 0 && fraction <= 1) return encodeTopK(delta, fraction);
+  const [, fraction, row] = /^topk:((?:0|1)(?:\.[0-9]{1,9})?)(?:\/([1-9][0-9]{0,4}))?$/.exec(encoding) ?? [];
+  if (Number(fraction) > 0 && Number(fraction) <= 1) return encodeTopK(delta, Number(fraction), Number(row ?? 1));
   throw new EncodingError(
     `unknown encoding ${JSON.stringify(encoding)} for updates. Reload the page to get a newer client`,
   );
@@ -37,7 +37,7 @@ export function encodedSize(encoding: string, count: number): number {
   if (encoding === 'int8') return 4 * Math.ceil(count / BLOCK) + count;
   // A masked update ends with three reported figures.
   if (encoding === 'masked') return 8 * (count + 3);
-  return 8 * keptOf(count, Number(encoding.replace('topk:', '')));
+  return 8 * keptOf(count, parseFloat(encoding.replace('topk:', '')));
 }
 
 /** Return how many values `topk` keeps. Without the subtraction, a rounding error could keep one value more. */
@@ -89,10 +89,11 @@ function encodeInt8(delta: Float32Array): Uint8Array<ArrayBuffer> {
 }
 
 /** Keep a fraction of the values, the largest in magnitude. Return their uint32 indices, then their float32 values. */
-function encodeTopK(delta: Float32Array, fraction: number): Uint8Array<ArrayBuffer> {
+function encodeTopK(delta: Float32Array, fraction: number, row: number): Uint8Array<ArrayBuffer> {
   const indices = new Uint32Array(keptOf(delta.length, fraction));
   const values = new Float32Array(indices.length);
-  const bits = new Int32Array(delta.buffer, delta.byteOffset, delta.length);
+  const own = new Int32Array(delta.buffer, delta.byteOffset, delta.length);
+  const bits = row > 1 ? largestInRows(own, row) : own;
   let { least, ties } = thresholdOf(bits, indices.length);
   for (let at = 0, kept = 0; kept < indices.length; at++) {
     const magnitude = bits[at]! & WITHOUT_SIGN;
@@ -101,6 +102,18 @@ function encodeTopK(delta: Float32Array, fraction: number): Uint8Array<ArrayBuff
     values[kept++] = delta[at]!;
   }
   return bytesOf([indices, values]);
+}
+
+/** Give each value the largest magnitude in its row. */
+function largestInRows(bits: Int32Array, row: number): Int32Array {
+  const result = new Int32Array(bits.length);
+  for (let start = 0; start < bits.length; start += row) {
+    const end = Math.min(bits.length, start + row);
+    let largest = 0;
+    for (let at = start; at < end; at++) largest = Math.max(largest, bits[at]! & WITHOUT_SIGN);
+    result.fill(largest, start, end);
+  }
+  return result;
 }
 
 /**

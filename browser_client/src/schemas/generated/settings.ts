@@ -39,7 +39,7 @@ export const SETTING_HELP = {
   'training.batch_size': 'Examples in a training step. Training on misclassified images has no batch size: each step takes one image and its augmented copies.',
   'training.learning_rate': 'Learning rate of the clients in round 1.',
   'training.learning_rate_decay': 'Multiply the learning rate by this after every round.',
-  'training.encoding': 'Encoding of uploaded updates: float32, float16, int8 or topk:FRACTION.',
+  'training.encoding': 'Encoding of uploaded updates: float32, float16, int8, topk:FRACTION or topk:FRACTION/ROW_LENGTH.',
   'training.time_limit_s': 'Seconds after which a client ends its training with the current step, and uploads what it has trained.',
   'training.corrections': 'How a ViT trains on misclassified images: exact or fast. With fast, an image weighs as much as all its copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step.',
   'training.stragglers.fraction': 'Fraction of each round\'s users who are slow, and train only some of the epochs.',

@@ -77,6 +77,22 @@ def test_topk_keeps_the_largest_values_and_the_first_of_equal_ones() -> None:
     assert decode_update(data, "topk:0.5", 6).tolist() == [0, -3, 2, -2, 0, 0]
 
 
+def test_topk_can_keep_whole_rows_also_a_shorter_last_one() -> None:
+    delta = np.array([4, 4, 4, 1, -5, 1, 2, 2, 2, 9], np.float32)
+    assert decode_update(encode_update(delta, "topk:0.5/3"), "topk:0.5/3", 10).tolist() == [
+        4,
+        0,
+        0,
+        1,
+        -5,
+        1,
+        0,
+        0,
+        0,
+        9,
+    ]
+
+
 def test_int8_has_a_scale_per_block_and_then_a_byte_per_value() -> None:
     delta = np.zeros(BLOCK + 3, np.float32)
     delta[:4] = [127, -63.5, 0.5, 1.5]  # halves are rounded to even

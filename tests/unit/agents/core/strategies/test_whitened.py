@@ -123,9 +123,9 @@ def test_the_demo_chooses_it_for_heads_that_know_imagenet(tmp_path, manifest, ex
 @pytest.mark.parametrize(
     ("given", "training"),
     [
-        ({}, {"encoding": ENCODING, "corrections": "fast"}),
+        ({}, {"encoding": f"{ENCODING}/768", "corrections": "fast"}),
         ({"training": {"encoding": "int8", "corrections": "exact"}}, {"encoding": "int8", "corrections": "exact"}),
-        ({"training": {"augmentations": 0}}, {"encoding": ENCODING, "augmentations": 0}),
+        ({"training": {"augmentations": 0}}, {"encoding": f"{ENCODING}/768", "augmentations": 0}),
         ({"strategy": "median"}, None),
         ({"protection": {"epsilon": 8}}, None),
     ],
