@@ -31,7 +31,7 @@ printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB if pip choo
 [ -n "$photos" ] || printf ', pictures from Debian (335 MB)'
 echo
 echo "  disk: about $((7 + users / 50)) GB, here and in ~/.cache"
-echo "  time on two cores: about $((4 + users * 15 / 100)) minutes, after up to 10 for the first setup"
+echo "  time on two cores: about $((3 + users * 12 / 100)) minutes, after up to 10 for the first setup"
 [ "$labeller" != openai ] || echo "  OpenAI receives up to $((25 * users)) photos, and charges for them (docs/guides/labels.md)"
 [ "$users" -le 10 ] || echo "make scenario USERS=10 is shorter. After Ctrl-C, the same command continues."
 
