@@ -25,16 +25,16 @@ elif ! command -v apt-get >/dev/null; then
     refuse "The example photos come from Debian's packages, and there is no apt-get. Use your own: PHOTOS=folder"
 fi
 
-echo "The main job: $users users with 20 photos each correct ViT-base."
+echo "The main job: ViT-base learns from the photos of $users simulated user$([ "$users" = 1 ] || echo s)."
 printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB if pip chooses CUDA), ViT-base (350 MB)'
 [ -n "$labeller" ] || printf ', ResNet-50 (100 MB)'
 [ -n "$photos" ] || printf ', pictures from Debian (335 MB)'
 echo
-echo "  disk: about $((7 + users / 50)) GB, here and in ~/.cache"
+echo "  disk: about $((7 + users / 50)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}"
 echo "  time on two cores: about $((3 + users * 12 / 100)) minutes, after up to 10 for the first setup"
 [ "$labeller" != openai ] || echo "  OpenAI receives up to $((25 * users)) photos, and charges for them (docs/guides/labels.md)"
 [ "$users" -le 10 ] || echo "make scenario USERS=10 is shorter. After Ctrl-C, the same command continues."
 
 sh .ci/needs.sh demo "$*"
-"${MAKE:-make}" --no-print-directory setup-dev
+"${MAKE:-make}" --silent setup-dev
 exec .venv/bin/python -m benchmarks.scenario.run --from-folder="$photos" --labeller="$labeller" --users="$users" "$@"

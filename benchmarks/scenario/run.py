@@ -7,27 +7,32 @@ from __future__ import annotations
 
 import argparse
 import hashlib
+import math
 import os
 import random
 import shlex
 import sys
+from collections import Counter
+from itertools import islice
 from pathlib import Path
 
 from benchmarks.scenario.photos import example_photos
+from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.bus.errors import FedbusError
-from fedbus.data.images.decoding import image_suffixes
+from fedbus.data.images.decoding import image_suffixes, read_shape
 
 PER_USER = 25
 """A user gets 20 photos, and 5 more are held out."""
+MOST_EXAMPLES = 1_000
 LABELLER = f"model:{EXAMPLE_MODEL}"
 
 
-def own_photos(folder: Path, users: int) -> tuple[Path, int]:
+def own_photos(folder: Path, users: int, per_user: int = PER_USER) -> tuple[Path, int]:
     """Return a folder with links to a random choice of the photos, and the number of users for whom they suffice.
 
     The demo would label a fifth of all photos, however few users it has.
@@ -35,18 +40,34 @@ def own_photos(folder: Path, users: int) -> tuple[Path, int]:
     root, suffixes = folder.resolve(), image_suffixes()
     files = (path for path in root.rglob("*") if path.suffix.lower() in suffixes and path.is_file())
     found = sorted(path for path in files if not any(part.startswith(".") for part in path.relative_to(root).parts))
-    if len(found) < PER_USER:
-        sys.exit(f"{folder} has {len(found)} photos, and a user needs {PER_USER}. Without PHOTOS=, you get examples.")
-    users = min(users, len(found) // PER_USER)
-    chosen = sorted(random.Random(0).sample(found, users * PER_USER))
-    print(f"using {len(chosen)} of the {len(found)} photos in {folder}, {PER_USER} for each user")
+    random.Random(0).shuffle(found)
+    chosen = list(islice(filter(_is_image, found), users * per_user))
+    if len(chosen) < users * per_user:
+        users = len(chosen) // per_user
+        lack = f"{folder} has {number_of(len(chosen), 'photos')}. A user needs {per_user}, of which a fifth is held out"
+        if not users:
+            sys.exit(f"{lack}. Without PHOTOS=, you get examples.")
+        print(f"{lack}, so the run has only {number_of(users, 'users')}.")
+    chosen = sorted(chosen[: users * per_user])
+    print(f"using {len(chosen)} of the photos in {folder}")
     # The same photos get the same folder, so that an interrupted demo continues.
     links = cache_folder() / "photos" / hashlib.sha256(repr(chosen).encode()).hexdigest()[:12]
     links.mkdir(parents=True, exist_ok=True)
+    names = Counter(path.name.casefold() for path in chosen)
     for number, path in enumerate(chosen):
-        if not (link := links / f"{number}-{path.name[-60:]}").is_symlink():
+        link = links / (path.name if names[path.name.casefold()] == 1 else f"{number}-{path.name[-60:]}")
+        if not link.is_symlink():
             link.symlink_to(path)
     return links, users
+
+
+def _is_image(path: Path) -> bool:
+    try:
+        read_shape(path)
+    except FedbusError as error:
+        print(f"skipped {str(path)!r}: {error.message}")
+        return False
+    return True
 
 
 def demo_arguments(photos: Path, users: int, labeller: str = LABELLER) -> list[str]:
@@ -60,16 +81,23 @@ def main() -> None:
     parser.add_argument("--from-folder", default="", help="folder of photos; default: example photos")
     parser.add_argument("--labeller", default="")
     parser.add_argument("--users", type=int, default=100)
+    parser.add_argument("--examples", "--images", type=int)
     arguments, further = parser.parse_known_args()
+    per_user = PER_USER
+    if arguments.examples is not None:
+        if not 1 <= arguments.examples <= MOST_EXAMPLES:
+            sys.exit(f"--examples {arguments.examples} is not a number from 1 to {MOST_EXAMPLES}.")
+        per_user = math.ceil(arguments.examples * 5 / 4)
+        further += ["--examples", str(arguments.examples)]
     if arguments.labeller == "openai":
         try:
             check_provider("openai", LabellerSettings())
         except FedbusError as error:
-            sys.exit(str(error))
+            sys.exit(f"{error.message} ({error.hint})")
     if arguments.from_folder:
-        photos, users = own_photos(Path(arguments.from_folder), arguments.users)
+        photos, users = own_photos(Path(arguments.from_folder), arguments.users, per_user)
     else:
-        photos, users = example_photos(PER_USER * arguments.users), arguments.users
+        photos, users = example_photos(per_user * arguments.users), arguments.users
     command = [*demo_arguments(photos, users, arguments.labeller or LABELLER), *further]
     print(shlex.join(["fedbus", *command]), flush=True)
     os.execv(sys.executable, [sys.executable, "-m", "fedbus", *command])

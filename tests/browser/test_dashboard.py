@@ -329,6 +329,18 @@ async def test_no_view_has_a_serious_accessibility_problem(
     await context.close()
 
 
+async def test_few_examples_show_their_number_and_all_their_errors(chromium: Browser, viewer: Path) -> None:
+    stream, details = a_run(rounds=1)
+    scores = {"per_class": [1.0, 0.0, None], "confusion": [[3, 0, 0], [0, 0, 2], [0, 0, 0]]}
+    few = {"classes": ["cat", "scooter", "moped"], "base": scores, "updated": scores}
+    run = recording_of(stream, {digest: content | few for digest, content in details.items()}, "a")
+    (path := viewer.with_name("few.html")).write_text(render_html(viewer.read_text(), "few", [run]))
+    page = await chromium.new_page()
+    await page.goto(f"{path.as_uri()}#/runs/a")
+    await expect(page.locator(".figure").first).to_contain_text("held-out images (only 5)")
+    await expect(page.get_by_title("scooter predicted as (other): 2 of 2")).to_be_visible()
+
+
 async def test_a_large_confusion_matrix_and_a_comparison_on_a_phone_fit_the_screen(
     chromium: Browser, viewer: Path
 ) -> None:

@@ -136,6 +136,9 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     shares = (first["own_accuracy"], report["base_own_accuracy"], first["accuracy"], report["base"]["accuracy"])
     assert re.findall(r"[\d.]+%", summary) == [f"{share:.1%}" for share in shares]
     assert "of 24 own photos" in summary
+    assert "mistakes of teacher" in (out / "README.md").read_text()
     assert "of the users' photos" in summary
+    await shell.run(*re.findall(r"fedbus (report .*)", summary)[0].split())
+    assert 'type="application/fedbus-photos">' not in (out / "report.html").read_text()
 
     assert f"final model {final.model.sha256}: identical to the recorded one" in await shell.run("replay", "out")

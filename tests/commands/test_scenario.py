@@ -43,6 +43,24 @@ def test_few_users_get_the_same_few_of_many_photos(tmp_path: Path, monkeypatch: 
     assert own_photos(photos, 100)[1] == 2
 
 
+def test_it_says_why_there_are_fewer_users(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    write_photos(photos := tmp_path / "photos")
+    names = {path.name for path in photos.iterdir()}
+    (photos / "notes.jpg").write_text("no photo")
+    links, users = own_photos(photos, 5, len(names) // 2)
+    assert (users, {link.name for link in links.iterdir()}) == (2, names)
+    said = capsys.readouterr().out
+    assert "the run has only 2 users" in said
+    assert f"skipped '{photos}/notes.jpg'" in said
+
+
+def test_a_missing_key_is_named() -> None:
+    code, said = make_scenario("LABELLER=openai")
+    assert code != 0
+    assert "OPENAI_API_KEY" in said
+
+
 @pytest.mark.large
 @pytest.mark.timeout(360)
 def test_it_runs_the_demo_on_a_folder_of_photos(tmp_path: Path) -> None:
@@ -52,11 +70,11 @@ def test_it_runs_the_demo_on_a_folder_of_photos(tmp_path: Path) -> None:
     code, said = make_scenario(
         f"PHOTOS={tmp_path}/my photos",
         f"LABELLER=model:{tmp_path}/teacher",
-        f"ARGS=--model {tmp_path}/vit --clients native:1 --rounds 2 --no-photos --out {tmp_path}/out",
+        f"ARGS=--model {tmp_path}/vit --clients native:1 --rounds 2 --examples 8 --no-photos --out {tmp_path}/out",
         XDG_CACHE_HOME=str(tmp_path / "cache"),
     )
     assert code == 0, said
     assert said.index("downloads") < said.index("disk:") < said.index("time on") < said.index("fedbus demo --model")
     report = json.loads((tmp_path / "out" / "report.json").read_text())
-    assert (report["users"], report["images_per_user"], report["held_out_images"]) == (1, 20, 5)
+    assert (report["users"], report["images_per_user"], report["held_out_images"]) == (3, 8, 6)
     assert 'type="application/fedbus-photos">' not in (tmp_path / "out" / "report.html").read_text()

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from pathlib import Path
+from pathlib import Path, PurePath
 
 import numpy as np
 from numpy.typing import NDArray
@@ -95,6 +95,7 @@ class RunModel:
         warning: a sentence for the operator if this model is clearly worse than the best one.
         privacy: sentences on the protection of the run, if it had any.
         result: score of this model on the report half, if the run has a stop rule.
+        labeller: name of the model that labelled the users' examples, if one did.
     """
 
     run: str
@@ -111,6 +112,7 @@ class RunModel:
     warning: str = ""
     privacy: str = ""
     result: Score | None = None
+    labeller: str = ""
 
 
 @contextlib.asynccontextmanager
@@ -138,7 +140,7 @@ async def fetched_model(
         raise ManifestError(
             f"another version of fedbus wrote the run's artifacts or dataset: {describe_error(error)}"
         ) from None
-    roles = whole_model(manifest)
+    roles, labelling = whole_model(manifest), started.config.labelling
     trained = np.frombuffer(await bus.objects.get(model), "<f4").astype(np.float32)
     with temporary_folder("export") as folder:
         files = {role: folder / role for role in roles}
@@ -165,6 +167,7 @@ async def fetched_model(
             best=candidates.best,
             warning=candidates.warning(number),
             privacy=_privacy_in_words(started),
+            labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
         )
 
 
@@ -262,6 +265,8 @@ def score_in_words(model: RunModel) -> str:
     score = f"{heading}, {in_unit}loss {model.score.loss:.3f}."
     if means := means_text(model.score):
         score += f" Means over the classes: {means}."
+    if model.labeller:
+        score += f" The training examples are model-labelled, so this model can repeat mistakes of {model.labeller}."
     if model.best.round != model.round:
         if model.result is not None:
             score += f" It has {quality(model.result)} on {REPORT_HALF}."

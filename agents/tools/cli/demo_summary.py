@@ -40,11 +40,12 @@ def short_summary(report: Report, number: int) -> list[str]:
     ):
         after, before = ACCURACY.text(shares[number]), ACCURACY.text(shares[0])
         lines.append(f"  {after:>6} of {number_of(count, f'{name} photos'):<22} (base model: {before})")
+    notes = []
     if unlabelled:
-        lines += [
-            "",
-            f"The labeller gave no label to {number_of(unlabelled, 'more own photos')}, so they do not count.",
-        ]
+        notes.append(f"The labeller gave no label to {number_of(unlabelled, 'more own photos')}, so they do not count.")
+    if report.best and report.best.round > number:
+        notes.append("The report ranks the next model higher, but no user has measured that one.")
+    lines += ["", *notes] if notes else []
     times = {
         "labelling": labelling_s,
         "first round": max(0, (first.seconds or 0) - labelling_s),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -38,7 +39,7 @@ from fedbus.agents.tools.analysis.tables import as_csv, results_table, table_of
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
-from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
+from fedbus.agents.tools.cli.run_source import RECORDING, RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
@@ -101,7 +102,10 @@ class SavedReport:
         elif self.photos is not None and self.photos.missing:
             lines.append(f"report.html has no photos, because {self.photos.missing}")
         elif self.photos is not None and (count := sum(len(group.photos) for group in self.photos.groups)):
-            lines[-1] += f" (contains {count} of the users' photos; fedbus report --no-photos leaves them out)"
+            folder = self.paths[-1].parent
+            again = ["fedbus", "report", str(folder) if (folder / RECORDING).exists() else self.report.run]
+            lines[-1] += f" contains {count} of the users' photos. To remove them:"
+            lines.append(f"  {shlex.join([*again, '--no-photos', '-o', str(folder)])}")
         return lines
 
 

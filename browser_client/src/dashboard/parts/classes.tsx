@@ -167,6 +167,9 @@ export function AccuracyRow({ before, after, title, examples = null, children }:
   );
 }
 
+/** The column for all predicted classes that have no row. */
+const OTHER = { index: -1, name: '(other)' };
+
 /** The confusion matrix of the base model or the latest model. For a quantity, the classes are ranges of it. */
 export function Confusion({ details, hasClasses }: { details: ClassResults; hasClasses: boolean }): JSX.Element {
   const [model, setModel] = useState<'base' | 'updated'>('updated');
@@ -174,8 +177,13 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
   const hasCounts = hasFew(shown);
   const rows = details[model].confusion;
   const title = hasClasses ? 'Confusion matrix' : 'True and estimated values';
-  const cell = (truth: ClassChange, { index, name }: ClassChange): JSX.Element => {
-    const count = rows[truth.index]?.[index] ?? 0;
+  const countOf = (truth: ClassChange, index: number): number =>
+    index === OTHER.index
+      ? shown.reduce((rest, column) => rest - countOf(truth, column.index), truth.examples)
+      : (rows[truth.index]?.[index] ?? 0);
+  const columns = shown.some((truth) => countOf(truth, OTHER.index) > 0) ? [...shown, OTHER] : shown;
+  const cell = (truth: ClassChange, { index, name }: typeof OTHER): JSX.Element => {
+    const count = countOf(truth, index);
     const share = count / Math.max(1, truth.examples);
     return (
       <td
@@ -211,12 +219,12 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
       <Table
         label={title}
         class="confusion"
-        head={[{ text: null }, ...shown.map(({ name }) => ({ text: <span>{name}</span> }))]}
+        head={[{ text: null }, ...columns.map(({ name }) => ({ text: <span>{name}</span> }))]}
       >
         {shown.map((truth) => (
           <tr key={truth.index}>
             <th scope="row">{truth.name}</th>
-            {shown.map((predicted) => cell(truth, predicted))}
+            {columns.map((predicted) => cell(truth, predicted))}
           </tr>
         ))}
       </Table>

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { bestRound, isIndependent, resultOf, type ScoredRound, scoredRounds } from '../../runs/best';
 import { leadingClasses, meansOf, type MeasuredClass, measuredClasses, rareClasses } from '../../runs/class_measures';
 import { type ClassMeasure, merit, valueIn } from '../../runs/criterion';
-import type { ClassResults } from '../../runs/details';
+import { changes, type ClassResults } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
 import { ownAccuracyByRound, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
@@ -11,6 +11,9 @@ import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { counted, NONE, quantity, roundName, roundsText } from '../format';
 import { errorText, type Metric, metricBy, metricOf, thingsOf, toneOf } from '../metric';
 import { Figure } from './elements';
+
+/** With fewer held-out examples, a single one changes the accuracy by more than a point. */
+const FEW_EXAMPLES = 100;
 
 export function Headline({ view, details }: { view: RunView; details: ClassResults | null }): JSX.Element {
   const { best_by, kind } = view;
@@ -23,8 +26,10 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
   const usual = usualSeconds(rounds);
   const own = ownAccuracyByRound(view);
   const ownRound = own.size === 0 ? undefined : Math.max(...own.keys());
+  const count = details === null ? Infinity : changes(details).reduce((sum, { examples }) => sum + examples, 0);
+  const few = count < FEW_EXAMPLES ? ` (only ${count})` : '';
   const on = (model?: ScoredRound): string =>
-    model && isIndependent(view, model) ? 'the report half' : `held-out ${things}`;
+    model && isIndependent(view, model) ? 'the report half' : `held-out ${things}${few}`;
   const valueOf = (model: ScoredRound | undefined, criterion: string): number | null =>
     valueIn(model && resultOf(view, model), criterion, best_by);
   const result = (criterion: string): JSX.Element => (
