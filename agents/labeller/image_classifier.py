@@ -19,6 +19,7 @@ from transformers import AutoImageProcessor, AutoModelForImageClassification
 from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
+from fedbus.agents.labeller.forward_pass import ForwardPass
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.hub import loading
 from fedbus.data.wording import listed, short, some_of
@@ -80,6 +81,7 @@ class ImageClassifier:
         self._known, self._places = list(found), torch.tensor([place[classes[index]] for index in found.values()])
         self._is_one_to_one = len(self._names) == len(names)
         self.version = self._digest()
+        self._forward = ForwardPass(self._model, self._inputs([Image.new(self._mode, (224, 224))]))
 
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
         """Return the most probable class of each image, uint8 [height, width, channels], as a failure if it is unsure.
@@ -90,8 +92,7 @@ class ImageClassifier:
         torch.set_num_threads(1)
         is_grey = images[0].shape[-1] == 1
         pictures = [Image.fromarray(image[..., 0] if is_grey else image).convert(self._mode) for image in images]
-        with torch.inference_mode():
-            logits = self._model(**self._processor(pictures, return_tensors="pt")).logits
+        logits = self._forward(self._inputs(pictures))
         # The softmax has all classes of the model. Of two shared classes alone, one would always get 50 % or more.
         shared = logits.double().softmax(dim=1)[:, self._known]
         # Several classes of the model can match the same class, which gets the sum of their probabilities.
@@ -101,6 +102,9 @@ class ImageClassifier:
             Answer(self._names[index], "" if probability >= self._min_probability else "unknown")
             for probability, index in zip(probabilities.tolist(), indices.tolist(), strict=True)
         ]
+
+    def _inputs(self, pictures: list[Image.Image]) -> dict[str, torch.Tensor]:
+        return dict(self._processor(pictures, return_tensors="pt"))
 
     def _digest(self) -> str:
         settings = [self._processor.to_json_string(), self._known, self._names, self._min_probability]

@@ -18,9 +18,9 @@ from fedbus.data.dataset import HELD_OUT, load_dataset
 # These are rough values from the main job.
 WRONG_SHARE = 0.25
 """Share of the examples that get copies."""
-BROWSER_FACTOR, KERNELS_FACTOR = 4.0, 1.2
+BROWSER_FACTOR, KERNELS_FACTOR = 4.0, 0.9
 """How much longer a browser takes for frozen layers than a native client: in general, and for a ViT."""
-LABEL_S, TASK_S = 0.18, 0.1
+LABEL_S, TASK_S = 0.13, 0.1
 """Seconds in which a core labels an image with ResNet-50, and seconds of a task whose features are known."""
 SHORTEST_S = 60.0
 """Shorter runs need no estimate."""
