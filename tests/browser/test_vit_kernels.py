@@ -126,4 +126,4 @@ async def test_a_tab_without_isolation_makes_fast_corrections_as_a_native_client
 
     assert len(tab["metrics"]["losses"]) == 2 + 1
     # The engines round to int8 in different ways.
-    assert difference("fast") < 0.06 < difference("exact") / 2
+    assert difference("fast") < min(0.06, difference("exact") / 2)

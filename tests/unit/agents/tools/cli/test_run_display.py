@@ -30,7 +30,7 @@ run {run}: 4 users, 2 rounds, seed 0
 labelled 20 images of 4 users, 0 dropped
 base model: accuracy 67.8% on 2000 held-out images
 base model: accuracy 40.0% on own images
-round 1: accuracy 72.5% on held-out images (+4.7 points), loss 0.911, 3 of 4 updates, 7.1 s
+round 1: accuracy 72.5% on held-out images (+4.7 points), loss 0.911, 3 of 4 updates, 7.0 s
 round 1: accuracy 80.0% on own images (+40.0 points)
 round 2: accuracy 74.2% on held-out images (+6.3 points), loss 0.857, 3 of 4 updates, 1.0 s
 run completed
