@@ -15,7 +15,8 @@ import httpx
 from benchmarks.common import Value, report
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
-from fedbus.agents.client.trainer import Finished, Progress, SyntheticTrainer
+from fedbus.agents.client.trainer import Progress, SyntheticTrainer
+from fedbus.agents.core.privacy.client_uploads import Finished
 from fedbus.agents.core.schemas.events import RoundClosed, RoundStarted, TaskAssigned
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.run_control.run_file import run_of

@@ -20,7 +20,8 @@ import numpy as np
 from benchmarks.common import report
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
-from fedbus.agents.client.trainer import Finished, Progress, SyntheticTrainer
+from fedbus.agents.client.trainer import Progress, SyntheticTrainer
+from fedbus.agents.core.privacy.client_uploads import Finished
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard

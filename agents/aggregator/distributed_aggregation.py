@@ -125,7 +125,7 @@ class DistributedAggregation:
                 case "wait":
                     return False
                 case "store_sum":
-                    split.sum_stored(await self._bus.objects.put(aggregation.total()))
+                    split.sum_stored(await self._bus.objects.put(aggregation.sum.total()))
                     crash_point("aggregator.sum_put")
                 case Merge() as merge:
                     await self._merge(aggregation, split, merge)
@@ -144,7 +144,7 @@ class DistributedAggregation:
     async def _merge(self, aggregation: RoundAggregation, split: SplitRound, merge: Merge) -> None:
         try:
             async with self._bus.objects.local(merge.sum) as total:
-                await asyncio.to_thread(aggregation.merge, merge.updates, total)
+                await asyncio.to_thread(aggregation.sum.merge, merge.updates, total)
         except BrokerUnavailableError:
             raise
         except FedbusError as error:

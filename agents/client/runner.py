@@ -15,7 +15,7 @@ from websockets.asyncio.client import ClientConnection
 
 from fedbus.agents.client.handshake import CLOSE_S, open_socket, send_hello
 from fedbus.agents.client.settings import REFUSED_RUN
-from fedbus.agents.client.trainer import Finished, TaskGivenUpError, Trainer
+from fedbus.agents.client.trainer import TaskGivenUpError, Trainer
 from fedbus.agents.client.uploader import Uploader
 from fedbus.agents.core.client_protocol.messages import (
     MAX_CHUNK_BYTES,
@@ -40,6 +40,7 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
+from fedbus.agents.core.privacy.client_uploads import Finished
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS
 from fedbus.agents.runtime.address import TRYING_AGAIN, Address, why_unreachable

@@ -13,8 +13,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import NamedTuple, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 import numpy as np
 from pydantic import BaseModel, ValidationError
@@ -24,12 +23,12 @@ from fedbus.agents.core.learning.encodings import decode_control, decode_state
 from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
 from fedbus.agents.core.learning.selection import account
-from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, TaskResult, encode_upload, run_task
+from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, TaskResult, run_task
 from fedbus.agents.core.learning.task_types import check_task_type, open_task_type
-from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task, mask_update
+from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
+from fedbus.agents.core.privacy.client_uploads import Finished, RoundUploads, uploads_for
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.protection import Statement
 from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.engines import choose, open_remembering
@@ -74,38 +73,6 @@ class TaskGivenUpError(FedbusError):
     code = "task_given_up"
 
 
-class ProtectedTaskError(FedbusError):
-    """A client cannot do a task of a protected run. The cause is only in its log, because it may describe examples."""
-
-    code = "protected_task"
-
-
-@dataclass(frozen=True)
-class Finished:
-    """Result of a task: the bytes to upload, which are the encoded update and maybe the user's state, and metrics.
-
-    A masked update also has seals. Each repeated upload sends the same bytes and seals.
-    """
-
-    data: bytes
-    metrics: UpdateMetrics
-    seals: tuple[str, ...] = ()
-
-
-class _Round(NamedTuple):
-    """The settings of a round that the client has accepted, and the verified statements of its helpers."""
-
-    spec: TaskSpec
-    statements: tuple[Statement, ...]
-
-    def finished(self, task: TaskAssigned, result: TaskResult) -> Finished:
-        """Encode the result of a task, or mask it with new seeds."""
-        if self.spec.protection is None:
-            return Finished(encode_upload(result, self.spec.encoding), result.metrics)
-        masked = mask_update(result.delta, result.metrics, task, self.spec, self.statements)
-        return Finished(masked.data, masked.metrics, masked.seals)
-
-
 class Trainer(Protocol):
     """Interface of a trainer, which trains one task at a time."""
 
@@ -135,36 +102,36 @@ class _BaseTrainer(ABC):
     def __init__(self, objects: ClientObjects, *, policy: ClientPolicy | None = None) -> None:
         self._objects = objects
         self._policy = policy or ClientPolicy()
-        self._rounds: dict[tuple[str, int, str], _Round] = {}
+        self._rounds: dict[tuple[str, int, str], RoundUploads] = {}
 
     def keep(self, data: bytes) -> None:
         """Add the object to the cache."""
         self._objects.keep(data)
 
     async def run(self, task: TaskAssigned, progress: Progress) -> Finished:
-        """Train a task, see ``Trainer.run``. In a protected run, only the phase and the masked update leave it."""
+        """Train a task, see ``Trainer.run``. The round's rules decide which details leave the client."""
         began = time.monotonic()
-        round_ = await self._round(task)
-        if round_.spec.protection is None:
-            return await self._train(task, round_, progress, began)
+        uploads = await self._round(task)
         try:
-            return await self._train(task, round_, lambda now: progress(TaskProgress(now.phase, 0)), began)
+            return await self._train(task, uploads, lambda now: progress(uploads.public_progress(now)), began)
         except (TaskGivenUpError, StatementError):
             raise
         except FedbusError as error:
+            if (public := uploads.public_error(error)) is error:
+                raise
             log.warning("the task of %s failed: %s", task.user, error.message)
-            raise ProtectedTaskError("the cause is in the client's log, because the run is protected") from None
+            raise public from None
 
     @abstractmethod
-    async def _train(self, task: TaskAssigned, round_: _Round, progress: Progress, began: float) -> Finished:
+    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> Finished:
         """Train a task that began at this time of ``time.monotonic``."""
 
-    async def _round(self, task: TaskAssigned) -> _Round:
+    async def _round(self, task: TaskAssigned) -> RoundUploads:
         """Download the settings of the task's round. Raises as ``check_task`` does if the client refuses them."""
         key = task.run, task.round, task.spec.sha256
         if key not in self._rounds:
             spec = _parse_object(TaskSpec, await self._objects.get(task.spec))
-            self._rounds[key] = _Round(spec, check_task(task, spec, self._policy))
+            self._rounds[key] = uploads_for(spec, check_task(task, spec, self._policy))
         return self._rounds[key]
 
 
@@ -204,8 +171,8 @@ class EngineTrainer(_BaseTrainer):
         refs = (spec.base_model, task.shard, spec.control, task.state)
         await gather_or_cancel([self._objects.get(ref) for ref in refs if ref is not None])
 
-    async def _train(self, task: TaskAssigned, round_: _Round, progress: Progress, began: float) -> Finished:
-        spec = round_.spec
+    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> Finished:
+        spec = uploads.spec
         check_task_type(spec.kind)
         manifest, engine = await self._open(spec)
         task_type = open_task_type(spec.kind, manifest.model)
@@ -228,7 +195,7 @@ class EngineTrainer(_BaseTrainer):
                 result = run_task(inputs, task_type, engine, progress, time.monotonic)
                 metrics = result.metrics.model_copy(update=added)
                 self._last_timing = spec.run, (time.monotonic() - started) / max(1, len(examples))
-                return round_.finished(task, TaskResult(result.delta, metrics, result.state))
+                return uploads.encode(task, TaskResult(result.delta, metrics, result.state))
 
         run, seconds_each = self._last_timing
         is_short = run == spec.run and seconds_each * len(examples) < INLINE_S
@@ -282,9 +249,9 @@ class SyntheticTrainer(_BaseTrainer):
         """Download the settings of the task's round, from which the size of the update follows."""
         await self._round(task)
 
-    async def _train(self, task: TaskAssigned, round_: _Round, progress: Progress, began: float) -> Finished:
+    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> Finished:
         """Return an update of zeros, with metrics as if every prediction were right."""
-        spec = round_.spec
+        spec = uploads.spec
         zeros = np.zeros(spec.base_model.size // 4, "<u4")
         seed = np.arange(min(32, len(zeros)), dtype=np.uint32)
         zeros[: len(seed)] = (np.uint32(task.seed) >> seed) << np.uint32(31)
@@ -298,7 +265,7 @@ class SyntheticTrainer(_BaseTrainer):
             trained_images=counts.trained,
             platform=PLATFORM,
         )
-        return round_.finished(task, TaskResult(zeros.view("<f4"), metrics, state))
+        return uploads.encode(task, TaskResult(zeros.view("<f4"), metrics, state))
 
 
 def gflops(threads: int) -> float:

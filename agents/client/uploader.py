@@ -10,7 +10,6 @@ from collections.abc import Callable
 from websockets.asyncio.client import ClientConnection
 
 from fedbus.agents.client.handshake import ANSWER_S
-from fedbus.agents.client.trainer import Finished
 from fedbus.agents.core.client_protocol.messages import (
     ProgressMessage,
     ServerMessage,
@@ -23,6 +22,7 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_chunk,
     encode_whole,
 )
+from fedbus.agents.core.privacy.client_uploads import Finished
 from fedbus.bus.process.crash_points import crash_point
 
 CHUNK_WINDOW = 4

@@ -15,12 +15,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fedbus.agents.core.client_protocol.effects import CommitUpdate
-from fedbus.agents.core.client_protocol.upload_rules import (
-    CheckedUpload,
-    UpdateRefusedError,
-    validate_upload,
-    wrong_digest,
-)
+from fedbus.agents.core.client_protocol.upload_rules import CheckedUpload, validate_upload, wrong_digest
+from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
 from fedbus.agents.gateway.spool import MAX_IN_MEMORY, Spool
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, ObjectCorruptError

@@ -20,6 +20,7 @@ from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.rounds.helper_rules import check_joined
+from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.schemas.events import (
     HelperJoined,
     MasksSummed,
@@ -61,7 +62,7 @@ async def run_of_helper(bus: Bus, run: str, helper: str) -> RunStarted | None:
     stored = await bus.find(filter_of(RunStarted, run=run))
     if stored is None or not isinstance(started := stored.event.data, RunStarted):
         return None
-    return started if started.config.protection and helper in started.config.protection.helpers else None
+    return started if helper in protection_of(started.config).helpers else None
 
 
 def for_helper(handler: Handler) -> Handler:

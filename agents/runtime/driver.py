@@ -220,7 +220,8 @@ class Driver(ABC):
                 async with contextlib.AsyncExitStack() as files:
                     parent = await files.enter_async_context(self.objects.local(model))
                     before = None if state is None else await files.enter_async_context(self.objects.local(state))
-                    sums = [await files.enter_async_context(self.objects.local(ref)) for ref in aggregation.helper_sums]
+                    refs = aggregation.sum.helper_sums or ()
+                    sums = [await files.enter_async_context(self.objects.local(ref)) for ref in refs]
                     earlier = [
                         await files.enter_async_context(self.objects.local(ref)) for ref in aggregation.earlier_models
                     ]

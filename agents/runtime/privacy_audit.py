@@ -17,7 +17,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.encodings import REPORTED, clipped_parts, encoded_size
+from fedbus.agents.core.learning.encodings import REPORT_LENGTH, clipped_parts, encoded_size
 from fedbus.agents.core.learning.limits import FRACTION_BITS
 from fedbus.agents.core.privacy.accounting import noise_share
 from fedbus.agents.core.privacy.audit import Audit, Evidence, Source, audit_of
@@ -240,7 +240,7 @@ class _Reader:
         total = np.zeros(self.manifest.trainable_count, np.int64)
 
         def add(update: UpdateSubmitted, data: bytes) -> None:
-            total[:] += to_integers(self._decoded(update, data), clip_norm, 0, 0).view(np.int64)[:-REPORTED]
+            total[:] += to_integers(self._decoded(update, data), clip_norm, 0, 0).view(np.int64)[:-REPORT_LENGTH]
 
         for update in self.simulated:
             await asyncio.to_thread(add, update, await self._object(update.update))

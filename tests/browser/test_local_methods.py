@@ -15,7 +15,8 @@ from playwright.async_api import Browser
 
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
-from fedbus.agents.client.trainer import EngineTrainer, Finished, Progress
+from fedbus.agents.client.trainer import EngineTrainer, Progress
+from fedbus.agents.core.privacy.client_uploads import Finished
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from fedbus.agents.runtime.address import Address

@@ -23,8 +23,8 @@ from fedbus.agents.core.client_protocol.messages import (
     Welcome,
 )
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
-from fedbus.agents.core.client_protocol.upload_rules import UpdateRefusedError, check_metrics, check_values
 from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.rounds.update_checks import UpdateRefusedError, check_metrics, check_values
 from fedbus.agents.core.schemas.events import Payload, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.schemas.values import Frozen

@@ -92,11 +92,11 @@ class SimulatedAggregator:
             case "decide":
                 self.decide()
             case "store_sum":
-                total = bytes(self.aggregation.total())
+                total = bytes(self.aggregation.sum.total())
                 self.world.objects[ref_of(total).sha256] = total
                 self.split.sum_stored(ref_of(total))
             case Merge() as merge:
-                self.aggregation.merge(merge.updates, self.world.objects[merge.sum.sha256])
+                self.aggregation.sum.merge(merge.updates, self.world.objects[merge.sum.sha256])
             case _:
                 pass
 

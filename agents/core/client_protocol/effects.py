@@ -18,7 +18,9 @@ from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
 from fedbus.agents.core.client_protocol.error_codes import CloseReason
 from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.client_protocol.messages import Hello, UploadBegin, WholeUpdate
-from fedbus.agents.core.client_protocol.upload_rules import Expected, submission
+from fedbus.agents.core.client_protocol.upload_rules import submission
+from fedbus.agents.core.rounds.run_protection import protection_of
+from fedbus.agents.core.rounds.update_checks import Expected
 from fedbus.agents.core.schemas.events import Progress, UpdateRejected, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.schemas.envelope import Event, Stored
@@ -164,10 +166,7 @@ class CommitUpdate:
             state=state,
             seals=self.seals,
         )
-        if self.expected.config.protection is not None:
-            # The duration of the training depends on the user's examples.
-            return event
-        return event.model_copy(update={"times": lease.times(now)})
+        return event.model_copy(update={"times": protection_of(self.expected.config).public(lease.times(now))})
 
 
 @dataclass(frozen=True)

@@ -191,8 +191,8 @@ class GatewayCore:
         self.pool.advance(lease, now)
         connection.progress_at, connection.busy = now, True
         fields = lease.about | {"client": connection.client, "phase": message.phase, "images_seen": 0}
-        if not self.runs.may_be_protected(lease.record.task.run):
-            fields |= message.model_dump(exclude={"type", "lease"})
+        details = message.model_dump(exclude={"type", "lease"})
+        fields |= self.runs.protection_of(lease.record.task.run).public(details) or {}
         self.effects.add(PublishProgress(connection, Progress.model_validate(fields)))
 
     def performed(self, step: Step, result: Result, now: float) -> ClientSession | None:

@@ -17,9 +17,10 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from fedbus.agents.core.client_protocol.leases import TaskKey
-from fedbus.agents.core.client_protocol.upload_rules import Expected
+from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
 from fedbus.agents.core.rounds.settings import uses_methods
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
+from fedbus.agents.core.rounds.update_checks import Expected
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import (
     HelperJoined,
@@ -157,6 +158,7 @@ class _OpenRun:
     """
 
     config: RunConfig
+    protection: Protection
     classes: int | None
     has_methods: bool
     needed: set[str]
@@ -168,8 +170,7 @@ class _OpenRun:
     @property
     def statements(self) -> dict[str, SignedStatement | None] | None:
         """The statement of each helper that has joined, or None in a plain run."""
-        protection = self.config.protection
-        return None if protection is None else {name: self.joined.get(name) for name in protection.helpers}
+        return {name: self.joined.get(name) for name in self.protection.helpers} or None
 
 
 class Runs:
@@ -216,7 +217,7 @@ class Runs:
             needed = {ref.sha256 for ref in _needed_in_all_rounds(data, dataset, manifest)}
             classes = len(dataset.classes) if dataset else None
             self._open[data.run] = _OpenRun(
-                data.config, classes, needs_new_clients(data.config), needed, data.artifacts
+                data.config, protection_of(data.config), classes, needs_new_clients(data.config), needed, data.artifacts
             )
             self._mark_secret(data, dataset)
             self._keep_classes(data.run, dataset)
@@ -254,13 +255,15 @@ class Runs:
         """The open runs with a training method that clients of earlier versions do not know."""
         return {name for name, run in self._open.items() if run.has_methods}
 
-    def may_be_protected(self, name: str) -> bool:
-        """Return False only for an open plain run. A task can arrive before the gateway has read its run's start."""
-        return name not in self._open or self._open[name].config.protection is not None
+    def protection_of(self, name: str) -> Protection:
+        """Return the protection of an open run, or else the strictest: a task can arrive before its run's start."""
+        return self._open[name].protection if name in self._open else STRICTEST_PROTECTION
 
     def closed_to(self, is_barred: Callable[[str], bool], *, can_mask: bool) -> list[str]:
         """Return the open runs of which a client gets no task."""
-        return [name for name, run in self._open.items() if is_barred(name) or (run.config.protection and not can_mask)]
+        return [
+            name for name, run in self._open.items() if is_barred(name) or not run.protection.admits(can_mask=can_mask)
+        ]
 
     def has_nothing_for(self, is_barred: Callable[[str], bool], *, can_mask: bool) -> bool:
         """Return whether a client is left out of some open run, while none of the other runs has an open round."""
@@ -270,8 +273,7 @@ class Runs:
 
     def with_helper(self, helper: str) -> tuple[str, ...]:
         """Return the open protected runs that name this helper, oldest first."""
-        runs = self._open.items()
-        return tuple(name for name, run in runs if run.config.protection and helper in run.config.protection.helpers)
+        return tuple(name for name, run in self._open.items() if helper in run.protection.helpers)
 
     # Secret objects
 

@@ -337,7 +337,7 @@ class TaskScheduler:
         connection = self._clients.get(client)
         if connection is None or connection.is_barred_from(run):
             return False
-        return connection.can_mask or not self._runs.may_be_protected(run)
+        return self._runs.protection_of(run).admits(can_mask=connection.can_mask)
 
     def _eligibility(self, client: str) -> Eligibility:
         takes_long = any(lease.shareable and not lease.committing for lease in self._leases.of_client(client))

@@ -30,8 +30,9 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.presence import Presence
 from fedbus.agents.core.client_protocol.runs import Runs
-from fedbus.agents.core.client_protocol.upload_rules import Expected, Progression, UpdateRefusedError, check_size
+from fedbus.agents.core.client_protocol.upload_rules import Progression
 from fedbus.agents.core.client_protocol.uploads import Uploads
+from fedbus.agents.core.rounds.update_checks import Expected, UpdateRefusedError, check_size
 from fedbus.agents.core.schemas.events import UpdateRejected
 
 log = logging.getLogger(__name__)

@@ -65,7 +65,7 @@ _MAX_KEPT = 16 << 20
 """Most values that are kept in memory after decoding, 64 MB as float32."""
 _ROW = 8192
 """Values whose squares are summed at a time. BLAS splits longer rows among threads, and the order would vary."""
-REPORTED = 3
+REPORT_LENGTH = 3
 """Numbers that follow the values of an update in ``masked``."""
 STATE_ENCODING = "float32"
 """States are never compressed: rounding errors would add up over the rounds."""
@@ -126,7 +126,7 @@ def encoded_size(encoding: str, n: int) -> int:
         UnknownEncodingError: no encoding has this name.
     """
     if encoding == MASKED:
-        return 8 * (n + REPORTED)
+        return 8 * (n + REPORT_LENGTH)
     parsed = parse_encoding(encoding)
     match parsed.kind:
         case "float32":

@@ -5,9 +5,9 @@ of each mask for its helper (``seals``), uploads everything at once, and may lea
 helper publishes the sum of its masks, with ``noise``. The aggregator subtracts these sums from the sum of the uploads.
 One honest helper is enough to hide single updates, and for the ε of ``accounting``.
 
-``client_rules`` is the client's part. In ``fedbus.agents.core.rounds``, ``helper_rules`` is that of helpers,
-``unmasking`` that of the aggregator, and ``privacy_budget`` that of the dispatcher. ``docs/privacy.md`` states what
-this protects, and what it does not.
+``client_rules`` and ``client_uploads`` are the client's part. In ``fedbus.agents.core.rounds``, ``helper_rules`` is
+that of helpers, and ``run_protection`` that of the server. ``docs/privacy.md`` states what this protects, and what it
+does not.
 
 ``reconstruction`` is an attack on updates, and ``audit`` describes its results with and without protection.
 """

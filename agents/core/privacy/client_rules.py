@@ -6,17 +6,15 @@ The client believes only what helpers have signed, and its own ``ClientPolicy``.
 from __future__ import annotations
 
 import math
-import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.privacy.accounting import epsilon_of, is_within
-from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, SEED_BYTES, add_masks, to_integers
-from fedbus.agents.core.privacy.seals import SealContext, StatementError, seal, verified
+from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, add_masks, to_integers
+from fedbus.agents.core.privacy.seals import StatementError, verified
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, Statement
 from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
@@ -57,14 +55,6 @@ class ClientPolicy:
     def accepts_plain_runs(self) -> bool:
         """Whether the client demands nothing."""
         return self == ClientPolicy()
-
-
-class MaskedUpload(NamedTuple):
-    """All that leaves a client for one task."""
-
-    data: bytes
-    seals: tuple[str, ...]
-    metrics: UpdateMetrics
 
 
 def check_task(task: TaskAssigned, spec: TaskSpec, policy: ClientPolicy) -> tuple[Statement, ...]:
@@ -115,35 +105,6 @@ def _check_policy(run: str, keys: Mapping[str, str], promised: Statement, policy
             f"the run {run} has too little noise for ε = {most:g} at δ = {DEFAULT_DELTA:g}, which this client "
             f"requires: its ε is {has:g}, compared with updates of zeros"
         )
-
-
-def mask_update(
-    delta: NDArray[np.float32],
-    metrics: UpdateMetrics,
-    task: TaskAssigned,
-    spec: TaskSpec,
-    statements: Sequence[Statement],
-) -> MaskedUpload:
-    """Mask an update with new seeds, and seal each seed for its helper.
-
-    Two uploads must never share a seed, because their difference would have no mask. To send an upload again, send the
-    same bytes.
-
-    Args:
-        spec: the content of ``task.spec``. The caller has checked its digest.
-        statements: the result of ``check_task``.
-
-    Raises:
-        StatementError: a helper's seal key is invalid.
-    """
-    assert spec.protection is not None
-    assert len(statements) == len(spec.protection.helpers)
-    seeds = [os.urandom(SEED_BYTES) for _ in statements]
-    seals = tuple(
-        seal(seed, statement.seal_key, SealContext(task.run, task.round, task.user, statement.helper, task.spec.sha256))
-        for seed, statement in zip(seeds, statements, strict=True)
-    )
-    return MaskedUpload(masked_bytes(delta, metrics, spec.protection.clip_norm, seeds), seals, blank(metrics.platform))
 
 
 def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: float, seeds: Sequence[bytes]) -> bytes:

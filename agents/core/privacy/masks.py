@@ -15,7 +15,7 @@ import numpy as np
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.encodings import REPORTED, update_norm
+from fedbus.agents.core.learning.encodings import REPORT_LENGTH, update_norm
 from fedbus.agents.core.learning.limits import FRACTION_BITS, NonFiniteUpdateError, clip_factor
 
 SEED_BYTES = 32
@@ -69,10 +69,10 @@ def to_integers(delta: NDArray[np.float32], clip_norm: float, accuracy: float, l
     except NonFiniteUpdateError:
         delta, factor, loss = np.zeros_like(delta), np.float32(0), 1.0
     report = np.clip(Report(factor is None, accuracy, loss), 0.0, 1.0)
-    values = np.empty(len(delta) + REPORTED, np.float64)
-    values[:-REPORTED] = delta if factor is None else delta * factor
-    values[:-REPORTED] *= 2.0**FRACTION_BITS
-    values[-REPORTED:] = (report - 0.5) * clip_norm * 2.0**_REPORT_BITS
+    values = np.empty(len(delta) + REPORT_LENGTH, np.float64)
+    values[:-REPORT_LENGTH] = delta if factor is None else delta * factor
+    values[:-REPORT_LENGTH] *= 2.0**FRACTION_BITS
+    values[-REPORT_LENGTH:] = (report - 0.5) * clip_norm * 2.0**_REPORT_BITS
     return np.rint(values, out=values).astype(np.int64).view(np.uint64)
 
 
@@ -113,5 +113,5 @@ def report_deviation(users: int, helpers: int, noise: float) -> float:
 
 def mean_report(total: NDArray[np.int64], users: int, clip_norm: float) -> Report:
     """Return the mean of the users' reports from the unmasked sum of their uploads, limited to 0 to 1."""
-    means = total[-REPORTED:] / (users * clip_norm * 2.0**_REPORT_BITS) + 0.5
+    means = total[-REPORT_LENGTH:] / (users * clip_norm * 2.0**_REPORT_BITS) + 0.5
     return Report(*np.clip(means, 0.0, 1.0).tolist())

@@ -32,6 +32,7 @@ from fedbus.bus.schemas.payload import Payload
 def round_state(started: RunStarted, number: int) -> RoundState:
     """Return the state of round ``number`` before its first event."""
     config = started.config
+    # Not part of ``Protection``: views and helpers follow rounds too, and should not load the strategies for that.
     answers = None if config.protection is None else HelperAnswers(config.protection)
     equal_weights = config.equal_weights or answers is not None
     if (spec := config.asynchronous) is None:

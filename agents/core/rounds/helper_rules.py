@@ -19,7 +19,7 @@ import numpy as np
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from pydantic import ValidationError
 
-from fedbus.agents.core.learning.encodings import REPORTED
+from fedbus.agents.core.learning.encodings import REPORT_LENGTH
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import MAX_PARAMETERS, RandomBytes, add_masks, deviation
 from fedbus.agents.core.privacy.noise import MAX_DEVIATION, discrete_gaussian
@@ -281,7 +281,7 @@ class HelperRun:
     def _answer(self, state: RoundState, updates: Mapping[str, UpdateSubmitted], seeds: Iterable[bytes]) -> NewAnswer:
         ((parameters, clip_norm),) = self._shapes(updates.values())
         sigma = deviation(self._statement.noise, clip_norm)
-        total = discrete_gaussian(self._noise_source(state.round), sigma, parameters + REPORTED).view(np.uint64)
+        total = discrete_gaussian(self._noise_source(state.round), sigma, parameters + REPORT_LENGTH).view(np.uint64)
         add_masks(total, seeds)
         tasks = {user: update.round for user, update in updates.items()}
         record = AnsweredRound(round=state.round, inputs=state.inputs_digest(), tasks=tasks)

@@ -48,7 +48,7 @@ def select_aggregators(aggregation: RoundAggregation, alive: Collection[str], *,
     parameters = plan.base_model.size // 4
     size = plan.users * encoded_size(aggregation.encoding, parameters)
     most = size // max(1, MIN_SUMS * _SUM_BYTES * parameters)
-    if size < min_bytes or min(len(alive), most) < 2 or not aggregation.can_merge:
+    if size < min_bytes or min(len(alive), most) < 2 or not aggregation.sum.can_merge:
         return ()
     return tuple(sorted(alive)[:most])
 
@@ -180,7 +180,7 @@ class SplitRound:
     def _has_own_part_only(self) -> bool:
         """Return whether this aggregator's sum has its own part of the updates and nothing else, and is not empty."""
         counted = self._aggregation.state.counted.values()
-        return not (self._adds_all or self._has_merged) and any(map(self._aggregation.has, counted))
+        return not (self._adds_all or self._has_merged) and any(map(self._aggregation.sum.has, counted))
 
     def _mergeable(self, report: PartialSumReady) -> Merge | None:
         """Return the merge of a reported sum, unless it is unusable or has an update that was added here already."""
@@ -189,4 +189,4 @@ class SplitRound:
             return None
         counted = self._aggregation.state.counted.values()
         updates = [pending for pending in counted if pending.sequence % report.of == report.share]
-        return Merge(report.sum, updates) if updates and not any(map(self._aggregation.has, updates)) else None
+        return Merge(report.sum, updates) if updates and not any(map(self._aggregation.sum.has, updates)) else None

@@ -10,6 +10,7 @@ The dispatcher decides these in ``round.planned``, which is written once, so two
 from __future__ import annotations
 
 import math
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
@@ -21,7 +22,8 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.learning.local_method import corrects_steps
 from fedbus.agents.core.rounds.open_runs import over
-from fedbus.agents.core.rounds.privacy_budget import PrivacyBudget
+from fedbus.agents.core.rounds.privacy_budget import RoundTerms
+from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.rounds.task_labels import with_task_labels
@@ -30,7 +32,6 @@ from fedbus.agents.core.rounds.user_selection import (
     derived_seed,
     random_generator,
     round_since_origin,
-    select_users,
     straggler_epochs,
     without_dropped,
 )
@@ -52,7 +53,6 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     TaskAssigned,
 )
-from fedbus.agents.core.schemas.protection import RoundProtection, TaskProtection
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -94,7 +94,6 @@ class PlanRound:
         server_state: the vectors that the strategy keeps between rounds, such as momentum, if any.
         largest_value: the largest allowed magnitude of a value in an update.
         carried: the number of open tasks of earlier rounds whose updates can count, in asynchronous runs.
-        protection, for_clients: the parts of the event and of the tasks' settings that only protected runs have.
     """
 
     started: RoundStarted
@@ -106,8 +105,7 @@ class PlanRound:
     server_state: Ref | None
     largest_value: float
     carried: int = 0
-    protection: RoundProtection | None = None
-    for_clients: TaskProtection | None = None
+    terms: RoundTerms = field(default_factory=RoundTerms)
 
     def planned(self, spec: Ref, now: datetime) -> RoundPlanned:
         """Return the event that opens the round. Its deadline is counted from ``now``."""
@@ -124,7 +122,7 @@ class PlanRound:
             deadline_s=self.deadline_s,
             server_state=self.server_state,
             largest_value=self.largest_value,
-            protection=self.protection,
+            protection=self.terms.planned,
         )
 
     def failed(self, reason: str) -> RoundFailed:
@@ -192,7 +190,7 @@ class RunState:
         labelled: for each user, the event with their examples, but with the labels of their tasks.
         problem: why the run has to fail; empty if it can go on.
         states: the state that each user's next task begins with, if the run keeps any.
-        budget: the helpers, and how often each user has taken part, if the run is protected.
+        budget: decides who may take part in a round, and on which terms.
     """
 
     started: RunStarted
@@ -202,7 +200,6 @@ class RunState:
     finished: RunFinished | None = None
     problem: str = ""
     states: UserStates = field(default_factory=UserStates, repr=False)
-    budget: PrivacyBudget | None = field(default=None, repr=False)
     _holders: dict[str, str] = field(default_factory=dict, repr=False)
     _selected: dict[tuple[int, int], tuple[str, ...]] = field(default_factory=dict, repr=False)
     _next_round: int = field(default=1, repr=False)
@@ -214,8 +211,9 @@ class RunState:
         self.states.are_controls = self.started.config.strategy == SCAFFOLD
         if (spec := self.started.config.asynchronous) is not None:
             self._busy = BusyUsers(spec.max_staleness)
-        if self.started.config.protection is not None:
-            self.budget = PrivacyBudget(self.started, lambda at: self.rounds[at].assigned if at in self.rounds else ())
+        self.budget = protection_of(self.started.config).new_budget(
+            self.started, lambda at: self.rounds[at].assigned if at in self.rounds else ()
+        )
 
     @property
     def run(self) -> str:
@@ -247,7 +245,7 @@ class RunState:
         if isinstance(data, ImagesLabelled):
             if data.user not in self.labelled:
                 self.labelled[data.user] = with_task_labels(self.started, data)
-        elif isinstance(data, HelperJoined) and self.budget is not None:
+        elif isinstance(data, HelperJoined):
             self.budget.join(data)
         elif isinstance(data, RunFinished):
             self.finished = self.finished or data
@@ -299,8 +297,10 @@ class RunState:
                 return None
             if reason := self._stop.reason:
                 return self._finished_event("completed", reason, last)
-        if self.budget is not None and 1 <= last < rounds and is_unplanned and self._is_spent(self.budget, number):
-            return self._finish(last, self.budget.spent)
+        if 1 <= last < rounds and is_unplanned:
+            users = (user for user in self.users if user not in self.labelled or self._usable(user))
+            if reason := self.budget.reason_to_end(number, users, self._busy_at):
+                return self._finish(last, reason)
         if last >= rounds:
             return self._finish(last, self._stop.missed_target)
         if progress is None or progress.started is None:
@@ -308,12 +308,9 @@ class RunState:
             return RoundStarted(run=self.run, round=number) if last >= 1 else None
         return self._continue_round(number, progress)
 
-    def _is_spent(self, budget: PrivacyBudget, number: int) -> bool:
-        """Return whether too few users may count in round ``number`` of a protected run."""
-        users = budget.with_budget(
-            (user for user in self.users if user not in self.labelled or self._usable(user)), number
-        )
-        return len({*users, *(self._busy.at(number) if self._busy is not None else ())}) < budget.terms.min_users
+    def _busy_at(self, number: int) -> Collection[str]:
+        """Return the users whose open task of an earlier round can count in round ``number``."""
+        return () if self._busy is None else self._busy.at(number)
 
     def _continue_round(self, number: int, progress: RoundProgress) -> Intent | None:
         if progress.failed is not None:
@@ -335,21 +332,14 @@ class RunState:
 
     def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
         config, budget = self.started.config, self.budget
-        if (budget is not None and budget.awaited) or any(user not in self.labelled for user in picked):
+        if budget.awaited or any(user not in self.labelled for user in picked):
             return None
         users = tuple(user for user in picked if self._usable(user))
-        busy = self._busy.at(number) if self._busy is not None else ()
-        tasks, fewest, protection = len(users) + len(busy), 1, None
-        if budget is not None:
-            if tasks < (fewest := budget.terms.min_users):
-                reason = (
-                    f"the round would have {number_of(tasks, 'users')}, and the helpers need {fewest} (--min-users)"
-                )
-                return RoundFailed(run=self.run, round=number, reason=reason, code="too_few")
-            before = self.rounds[number - 1].published if number > 1 else None
-            protection = budget.plan(number, users, before.privacy if before else None)
-        elif not users:
-            return RoundFailed(run=self.run, round=number, reason="no picked user has a labelled image")
+        busy = self._busy_at(number)
+        tasks = len(users) + len(busy)
+        terms = budget.plan(number, users, tasks, self.rounds[number - 1].published if number > 1 else None)
+        if isinstance(terms, RoundFailed):
+            return terms
         newest = self.newest_model(number)
         base = started.base_model or newest
         return PlanRound(
@@ -357,14 +347,13 @@ class RunState:
             base_model=base,
             users=users,
             carried=len(busy),
-            quorum=max(fewest, self._quorum(started, tasks)),
+            quorum=max(budget.min_users, self._quorum(started, tasks)),
             learning_rate=learning_rate_of(config, round_since_origin(self.started, number)),
             deadline_s=started.deadline_s or config.quorum.deadline_s,
             # The server state, such as momentum, fits only the model that it was published with.
             server_state=self._server_state(number) if base == newest else None,
             largest_value=self._largest_value(users) if self._busy is None else self._largest_value_of_all,
-            protection=protection,
-            for_clients=budget.for_clients(protection) if budget and protection else None,
+            terms=terms,
         )
 
     def _largest_value(self, users: tuple[str, ...]) -> float:
@@ -410,16 +399,13 @@ class RunState:
             taken = self._busy.at(number)
             free, busy = tuple(user for user in self._usable_users if user not in taken), len(taken)
         count = max(1, math.ceil((fraction or config.fraction) * len(self.users) - 1e-9) - busy)
-        if count >= len(free) and config.training.stragglers is None and self.budget is None:
+        if count >= len(free) and config.training.stragglers is None and self.budget.is_unlimited:
             return free
         if (number, count) not in self._selected:
             # Cached, because this is called after every event. Only the current round is needed.
             since = round_since_origin(self.started, number)
             generator = random_generator(config.seed, "users", since)
-            if self.budget is not None:
-                selected = self.budget.select(self.budget.with_budget(free, number), count, generator, number)
-            else:
-                selected = free if count >= len(free) else select_users(free, count, generator)
+            selected = self.budget.select(free, count, generator, number)
             self._selected = {(number, count): without_dropped(config, selected, since)}
         return self._selected[number, count]
 
@@ -487,7 +473,7 @@ def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
         time_limit_s=training.time_limit_s,
         corrections=training.corrections,
         encoding=started.config.encoding,
-        protection=plan.for_clients,
+        protection=plan.terms.for_clients,
         has_control=has_control,
         control=plan.server_state if has_control else None,
         **{name: getattr(training, name) for name in LocalMethods.model_fields},

@@ -1,16 +1,19 @@
-"""The dispatcher's rules for a protected run: who may still take part, and to which norm clients clip."""
+"""The dispatcher's rules on who may take part in a round, and on which terms, with and without a privacy budget."""
 
 from __future__ import annotations
 
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import NamedTuple
 
 import numpy as np
 
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import largest_sum
-from fedbus.agents.core.schemas.events import HelperJoined, RunStarted
+from fedbus.agents.core.rounds.user_selection import select_users
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import HelperJoined, ModelPublished, RoundFailed, RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.protection import (
     MAX_CLIP_NORM,
     MIN_CLIP_NORM,
@@ -20,7 +23,10 @@ from fedbus.agents.core.schemas.protection import (
     TaskProtection,
 )
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 
+UsersOfRound = Callable[[int], Iterable[str]]
+"""Returns users for the number of a round."""
 _MAX_SUM = 2.0**59
 """Limit of a sum with its noise. It leaves room in 64 bits, and keeps the noise within ``MAX_DEVIATION``."""
 _CLIPPING_RATE = 0.2
@@ -35,30 +41,79 @@ def largest_clip_norm(config: RunConfig) -> float:
     return min(MAX_CLIP_NORM, _MAX_SUM / largest_sum(config.users, len(terms.helpers), terms.noise, 1.0))
 
 
-class PrivacyBudget:
+class RoundTerms(NamedTuple):
+    """The parts of ``round.planned`` and of the tasks' settings that only protected runs have."""
+
+    planned: RoundProtection | None = None
+    for_clients: TaskProtection | None = None
+
+
+class Budget:
+    """The rules of a plain run, in which every user may take part in every round. ``Protection`` creates them.
+
+    Attributes:
+        is_unlimited: whether ``select`` may return any user.
+        min_users: the smallest quorum.
+        awaited: the helpers that have not joined yet. No round is planned without them.
+    """
+
+    is_unlimited = True
+    min_users = 1
+    awaited: tuple[str, ...] = ()
+
+    def __init__(self, started: RunStarted) -> None:
+        self._started = started
+
+    def join(self, event: HelperJoined) -> None:
+        """Apply a helper's first ``helper.joined``."""
+
+    def reason_to_end(self, number: int, users: Iterable[str], busy: UsersOfRound) -> str:
+        """Return why the run ends before round ``number``, or an empty text. ``busy`` users have an open task."""
+        return ""
+
+    def select(self, users: Sequence[str], count: int, generator: np.random.Generator, number: int) -> tuple[str, ...]:
+        """Return at most ``count`` random users for round ``number``, in their order."""
+        return tuple(users) if count >= len(users) else select_users(users, count, generator)
+
+    def plan(
+        self, number: int, users: Collection[str], tasks: int, before: ModelPublished | None
+    ) -> RoundTerms | RoundFailed:
+        """Return the terms of round ``number``, or its failure if it has too few users.
+
+        Args:
+            users: the users who get a task.
+            tasks: the number of tasks that can count, with the open ones of earlier rounds.
+            before: the result of the previous round.
+        """
+        if not users:
+            return RoundFailed(run=self._started.run, round=number, reason="no picked user has a labelled image")
+        return RoundTerms()
+
+    def contradicts(self, plan: RoundPlanned, spec: TaskSpec) -> bool:
+        """Return whether the clients of a round got other terms than its events have."""
+        return False
+
+
+class PrivacyBudget(Budget):
     """Counts the tasks of each user. A task spends budget even if its update comes too late to count.
 
     Args:
         assigned: returns the users who got a task in the round with this number.
-
-    Attributes:
-        joined: the statements of the helpers that have joined, by name.
     """
 
-    def __init__(self, started: RunStarted, assigned: Callable[[int], Iterable[str]]) -> None:
-        self._started, self._assigned = started, assigned
-        self.terms = terms_of(started.config)
-        self.joined: dict[str, SignedStatement] = {}
+    is_unlimited = False
+
+    def __init__(self, started: RunStarted, assigned: UsersOfRound) -> None:
+        super().__init__(started)
+        self._assigned, self.terms = assigned, terms_of(started.config)
+        self.min_users, self.awaited = self.terms.min_users, self.terms.helpers
+        self._statements: dict[str, SignedStatement] = {}
         self._tasks, self._next_round = Counter[str](), 1
 
     def join(self, event: HelperJoined) -> None:
-        """Apply a helper's first ``helper.joined``."""
-        self.joined.setdefault(event.helper, event.signed)
-
-    @property
-    def awaited(self) -> tuple[str, ...]:
-        """The helpers that have not joined yet."""
-        return tuple(name for name in self.terms.helpers if name not in self.joined)
+        """Keep the helper's first statement."""
+        self._statements.setdefault(event.helper, event.signed)
+        self.awaited = tuple(name for name in self.awaited if name != event.helper)
 
     def _tasks_before(self, number: int) -> Counter[str]:
         if number < self._next_round:
@@ -68,28 +123,40 @@ class PrivacyBudget:
         self._next_round = number
         return self._tasks
 
-    def with_budget(self, users: Iterable[str], number: int) -> tuple[str, ...]:
+    def _with_budget(self, users: Iterable[str], number: int) -> tuple[str, ...]:
         """Return those of the users who may take part in round ``number``."""
         tasks = self._tasks_before(number)
         return tuple(user for user in users if tasks[user] < self.terms.max_participations)
 
     def select(self, users: Sequence[str], count: int, generator: np.random.Generator, number: int) -> tuple[str, ...]:
-        """Return ``count`` of the users in their order, preferring those with the fewest tasks, and else at random.
+        """Return at most ``count`` users with a budget, in their order. Prefer those with the fewest tasks.
 
         The ε of a run is that of its most frequent user. Without noise there is no ε, and the selection is that of a
         plain run.
         """
+        users = self._with_budget(users, number)
         order = generator.permutation(len(users)).tolist()
         if self.terms.noise:
             tasks = self._tasks_before(number)
             order.sort(key=lambda index: tasks[users[index]])
         return tuple(users[index] for index in sorted(order[:count]))
 
-    def plan(self, number: int, users: Collection[str], previous: RoundPrivacy | None) -> RoundProtection:
-        """Return the decisions on a round with these users. ``previous`` is the result of the round before."""
-        tasks = self._tasks_before(number)
-        most = max(max(tasks.values(), default=0), max((tasks[user] + 1 for user in users), default=0))
-        return RoundProtection(clip_norm=self._clip_norm(previous), participations=most)
+    def plan(
+        self, number: int, users: Collection[str], tasks: int, before: ModelPublished | None
+    ) -> RoundTerms | RoundFailed:
+        """Return the norm to which clients clip and the helpers' statements, unless the helpers need more users."""
+        if tasks < (fewest := self.min_users):
+            reason = f"the round would have {number_of(tasks, 'users')}, and the helpers need {fewest} (--min-users)"
+            return RoundFailed(run=self._started.run, round=number, reason=reason, code="too_few")
+        earlier = self._tasks_before(number)
+        most = max(max(earlier.values(), default=0), max((earlier[user] + 1 for user in users), default=0))
+        planned = RoundProtection(clip_norm=self._clip_norm(before.privacy if before else None), participations=most)
+        return RoundTerms(planned, self._for_clients(planned))
+
+    def contradicts(self, plan: RoundPlanned, spec: TaskSpec) -> bool:
+        """Return whether the clients of a round got another norm or other statements than its events have."""
+        planned = plan.protection
+        return planned is not None and not self.awaited and spec.protection != self._for_clients(planned)
 
     def _clip_norm(self, previous: RoundPrivacy | None) -> float:
         config = self._started.config
@@ -103,14 +170,15 @@ class PrivacyBudget:
         adapted = math.ldexp(round(mantissa * 2**_NORM_BITS), exponent - _NORM_BITS)
         return max(MIN_CLIP_NORM, min(adapted, largest_clip_norm(config)))
 
-    def for_clients(self, planned: RoundProtection) -> TaskProtection:
+    def _for_clients(self, planned: RoundProtection) -> TaskProtection:
         """Return the protection in a round's task specification. All helpers must have joined."""
-        helpers = tuple(self.joined[name] for name in self.terms.helpers)
+        helpers = tuple(self._statements[name] for name in self.terms.helpers)
         return TaskProtection(config=self._started.config_digest, clip_norm=planned.clip_norm, helpers=helpers)
 
-    @property
-    def spent(self) -> str:
-        """The reason of ``run.finished`` when too few users may take part again."""
+    def reason_to_end(self, number: int, users: Iterable[str], busy: UsersOfRound) -> str:
+        """Return the reason of ``run.finished`` if too few users may take part again, or else an empty text."""
+        if len({*self._with_budget(users, number), *busy(number)}) >= self.min_users:
+            return ""
         terms = self.terms
         budget = "" if terms.epsilon is None else f" (ε = {terms.epsilon:g}, δ = {terms.delta:g})"
         return f"the privacy budget is spent{budget}: fewer than {terms.min_users} users may take part again"

@@ -17,7 +17,7 @@ from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.learning.limits import round_limit
 from fedbus.agents.core.rounds.running_statistics import settle_statistics
 from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
-from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.strategies.registry import AnyStrategy
 from fedbus.agents.core.strategies.strategy import (
     Accumulator,
@@ -47,18 +47,14 @@ class NormLimit:
 
     It is a fixed limit (``clip_norm``), a multiple of the accepted updates' median norm (``clip_to_median``), or the
     smaller of both.
-
-    Args:
-        clips: whether the run's strategy supports ``clip_to_median``.
     """
 
-    def __init__(self, config: RunConfig, state: RoundState, *, clips: bool) -> None:
-        self._state = state
-        # If hostile users forge their updates, the limits apply to the forged ones: see ``attacks/forging.py``.
-        is_forged = config.attack is not None and config.attack.changes_updates
-        # In a protected run, clients have clipped their updates.
-        self._fixed = None if is_forged or config.protection else config.clip_norm
-        self._multiple = config.clip_to_median if clips and not is_forged else None
+    def __init__(self, state: RoundState, fixed: float | None = None, multiple: float | None = None) -> None:
+        self._state, self._fixed, self._multiple = state, fixed, multiple
+
+    def reset(self) -> None:
+        """Forget the median norm, because other updates count now."""
+        vars(self).pop("_final_norm", None)
 
     @property
     def norm(self) -> float | None:

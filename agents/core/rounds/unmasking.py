@@ -1,21 +1,33 @@
-"""Add the masked updates of a round, and subtract the helpers' sums from them. This needs no secret."""
+"""Add the masked updates of a round, and subtract the helpers' sums from them. This needs no secret.
+
+An upload has one 64-bit integer for each parameter, and then the ``REPORT_LENGTH`` integers of the user's *report*:
+whether the update needed no clipping, its accuracy and its loss. The client has added one random mask for each helper.
+Each helper sends the sum of its masks, with noise. Subtracting these leaves the noisy sum of updates and reports.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cached_property, partial
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.encodings import REPORTED, Buffer, UpdateSizeError
+from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateSizeError
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, largest_sum, mean_report, report_deviation
+from fedbus.agents.core.rounds.round_sum import RoundSum
+from fedbus.agents.core.rounds.server_update import NormLimit
+from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.protection import RoundPrivacy
+from fedbus.agents.core.strategies.accumulators import RunningMean
+from fedbus.agents.core.strategies.strategy import StrategyFailedError
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.values import Ref
 
 MAX_REPORT_DEVIATION = 0.1
-"""From this standard deviation of their noise, the users' reports are not shown."""
+"""The means of the users' reports are published only if the standard deviation of their noise is below this."""
 
 
 class UnusableSumError(FedbusError):
@@ -39,7 +51,8 @@ class MaskedSum:
             raise UnusableSumError(f"the plan of round {plan.round} is that of a plain run")
         self._terms, self._planned = terms_of(started.config), plan.protection
         self._has_reports = started.simulated is None or started.simulated.has_reports
-        self._total = np.zeros(plan.base_model.size // 4 + REPORTED, np.uint64)
+        """False if a training function of a simulation trains, because it measures no accuracy and no loss."""
+        self._total = np.zeros(plan.base_model.size // 4 + REPORT_LENGTH, np.uint64)
         self._users = 0
         self.privacy: RoundPrivacy | None = None
 
@@ -63,26 +76,85 @@ class MaskedSum:
         Raises:
             UnusableSumError: a sum has the wrong size, or the result is too large for clipped updates and noise.
         """
-        terms, clip_norm, users = self._terms, self._planned.clip_norm, self._users
-        if len(sums) != len(terms.helpers) or any(len(data) != self._total.nbytes for data in sums):
+        if len(sums) != len(self._terms.helpers) or any(len(data) != self._total.nbytes for data in sums):
             raise UnusableSumError(f"each helper's sum must have {self._total.nbytes} bytes")
         total = self._total.copy()
         for data in sums:
             total -= np.frombuffer(data, "<u8")
         values = total.view(np.int64)
-        magnitudes = np.abs(values.astype(np.float64))
-        limits = (largest_sum(users, len(sums), terms.noise, clip_norm, count) for count in (0, len(values)))
-        if magnitudes.max() > next(limits) or np.linalg.norm(magnitudes) > next(limits):
-            raise UnusableSumError(f"the unmasked sum is too large for {users} clipped updates and their noise")
-        reported = {}
-        if report_deviation(users, len(sums), terms.noise) < MAX_REPORT_DEVIATION:
-            mean = mean_report(values, users, clip_norm)
-            means = mean._replace(loss=mean.loss * LARGEST_REPORTED_LOSS)._asdict()
-            reported = {
-                name: round(value, 4) for name, value in means.items() if self._has_reports or name == "unclipped"
-            }
-        epsilon = terms.epsilon_after(self._planned.participations)
+        self._check_magnitude(values)
         self.privacy = RoundPrivacy(
-            noise=terms.noise, clip_norm=clip_norm, epsilon=epsilon, delta=terms.delta, **reported
+            noise=self._terms.noise,
+            clip_norm=self._planned.clip_norm,
+            epsilon=self._terms.epsilon_after(self._planned.participations),
+            delta=self._terms.delta,
+            **self._report_means(values),
         )
-        return values[:-REPORTED]
+        return values[:-REPORT_LENGTH]
+
+    def _check_magnitude(self, values: NDArray[np.int64]) -> None:
+        """Refuse a sum that honest clients and helpers cannot cause. Masks that do not cancel leave huge values."""
+        limit = partial(largest_sum, self._users, len(self._terms.helpers), self._terms.noise, self._planned.clip_norm)
+        largest_value, largest_norm = limit(), limit(values=len(values))
+        magnitudes = np.abs(values.astype(np.float64))
+        if magnitudes.max() > largest_value or np.linalg.norm(magnitudes) > largest_norm:
+            raise UnusableSumError(f"the unmasked sum is too large for {self._users} clipped updates and their noise")
+
+    def _report_means(self, values: NDArray[np.int64]) -> dict[str, float]:
+        """Return the means of the users' reports by name, or none if they would be mostly noise."""
+        if report_deviation(self._users, len(self._terms.helpers), self._terms.noise) >= MAX_REPORT_DEVIATION:
+            return {}
+        mean = mean_report(values, self._users, self._planned.clip_norm)
+        means = {"unclipped": mean.unclipped}
+        if self._has_reports:
+            means |= {"accuracy": mean.accuracy, "loss": mean.loss * LARGEST_REPORTED_LOSS}
+        return {name: round(value, 4) for name, value in means.items()}
+
+
+class MaskedRoundSum(RoundSum):
+    """Collects the updates of a protected round in a ``MaskedSum``. The strategy gets only their unmasked sum."""
+
+    @cached_property
+    def _masked(self) -> MaskedSum:
+        return MaskedSum(self._started, self._plan)
+
+    def _new_limit(self) -> NormLimit:
+        """Return no limit, because the clients have clipped their updates."""
+        return NormLimit(self._state)
+
+    def add(self, pending: PendingUpdate, data: Buffer) -> None:
+        """Add a masked update, unless it was added before."""
+        if not self.has(pending):
+            self._masked.add(data)
+            self.added[pending.sequence] = None
+
+    @property
+    def can_merge(self) -> bool:
+        """False, because a helper can still leave an update out after the round has closed."""
+        return False
+
+    @property
+    def helper_sums(self) -> list[Ref] | None:
+        """The sum of each helper's masks, or None until all helpers have answered."""
+        answers = self._state.answers
+        return [answer.sum for answer in answers.sums.values()] if answers and answers.are_complete else None
+
+    def finish(self, helper_sums: Sequence[Buffer]) -> RunningMean:
+        """Return a new accumulator with the sum of the updates, without their masks.
+
+        Raises:
+            UnusableSumError: the masks do not cancel.
+            StrategyFailedError: the strategy needs single updates.
+        """
+        assert self._state.answers is not None
+        inputs, users = self._state.inputs_digest(), len(self._state.counted)
+        for answer in self._state.answers.sums.values():
+            if answer.inputs != inputs:
+                raise UnusableSumError(f"the helper {answer.helper} has added the masks of other updates")
+        total = self._masked.unmask(helper_sums)
+        self.privacy, self._accumulator = self._masked.privacy, None
+        if not isinstance(accumulator := self._ready_accumulator(), RunningMean):
+            raise StrategyFailedError(f"strategy {self._config.strategy} needs single updates")
+        # ``unmask`` has checked that the sum is far from an overflow.
+        accumulator.merge(total.astype("<i8", copy=False).data.cast("B"), [1] * users, 0.0)
+        return accumulator

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.rounds.privacy_budget import PrivacyBudget
+from fedbus.agents.core.rounds.privacy_budget import Budget
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
@@ -32,7 +32,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.tools.analysis.replay.helpers import HelpersReplay
+from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
 from fedbus.agents.tools.analysis.replay.outcome import Replay, first_start
 from fedbus.agents.tools.analysis.replay.rounds import LOST, AggregatorReplay, DispatcherReplay, DryRun, state_digest
 from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay
@@ -177,8 +177,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
         dispatcher.state.read_users(dataset)
         gateway, evaluator = GatewayReplay(dataset, {}, has_updates=False), EvaluatorReplay(started, dataset, {}, None)
         checks += [dispatcher.check, gateway.check, evaluator.check]
-    if started.config.protection is not None:
-        _check_helpers(started, events, result)
+    _check_helpers(started, events, result)
     recomputed: set[int] = set()
     for stored in events:
         data, found = stored.event.data, list[Problem]()
@@ -202,11 +201,10 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
 
 
 def _check_helpers(started: RunStarted, events: Sequence[Stored], result: Verification) -> None:
-    """Add the differences that the replay of a protected run's helpers finds. Timing changes none of them."""
-    helpers, outcome = HelpersReplay(started), Replay(started.run)
-    for stored in events:
-        helpers.check(stored, outcome)
-    result.privacy = helpers.summary
+    """Add the differences that the replay of the run's helpers finds. Timing changes none of them."""
+    outcome = Replay(started.run)
+    replay_helpers(started, events, outcome)
+    result.privacy = outcome.privacy
     result.problems += [
         Problem("protection", f"{each.what}: recorded {each.recorded}, expected {each.replayed}", each.sequence)
         for each in outcome.differences
@@ -262,12 +260,7 @@ async def _recompute(driver: DryRun, aggregation: RoundAggregation, result: Veri
 
 
 async def _check_round(
-    objects: Objects,
-    aggregation: RoundAggregation,
-    budget: PrivacyBudget | None,
-    result: Verification,
-    *,
-    has_read_updates: bool,
+    objects: Objects, aggregation: RoundAggregation, budget: Budget, result: Verification, *, has_read_updates: bool
 ) -> None:
     """Count a round's accepted updates, and report its missing rejections and objects."""
     state, where = aggregation.state, f"round {aggregation.state.round}"
@@ -277,8 +270,7 @@ async def _check_round(
     if state.plan is None:
         return
     spec = await _document(objects, result, f"{where}: the spec", state.plan.spec, TaskSpec)
-    planned = state.plan.protection
-    if spec and budget and not budget.awaited and planned and spec.protection != budget.for_clients(planned):
+    if spec and budget.contradicts(state.plan, spec):
         text = f"{where}: clients got another norm or other statements than the events have"
         result.problems.append(Problem("protection", text))
     accepted = state.accepted().values()

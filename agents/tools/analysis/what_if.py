@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.attacks.hostile_users import select_hostile
+from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.attacks import AttackSpec
@@ -51,21 +52,6 @@ class UserUnknownError(FedbusError):
     """The recording has no update of this user, so there is none to leave out. The message names users who have one."""
 
     code = "user_unknown"
-
-
-class NoSingleUpdatesError(FedbusError):
-    """The recording is of a protected run, so it has only the sum of each round.
-
-    `fedbus replay --strategy` works with strategies that need only this sum. For the rest, simulate a plain run.
-    """
-
-    code = "no_single_updates"
-
-    def __init__(self, wanted: str) -> None:
-        super().__init__(
-            f"{wanted} needs single updates. This recording has none: that is the purpose of a protected run",
-            hint="simulate the run without protection, with --equal-weights",
-        )
 
 
 @dataclass(frozen=True)
@@ -102,8 +88,8 @@ class OtherAggregation:
         config = started.config
         single = {"leaving out users": self.without, "other clipping": self.clip_to_median, "an attack": self.attack}
         for wanted, given in single.items():
-            if given and config.protection is not None:
-                raise NoSingleUpdatesError(wanted)
+            if given:
+                protection_of(config).require_single_updates(wanted)
         name = config.strategy if self.strategy is None else self.strategy
         kept = config.strategy_settings if name == config.strategy else {}
         strategy = create_strategy(name, {**kept, **self.settings})
@@ -170,7 +156,7 @@ class AggregatedRound:
         for _, error in aggregation.add_all(updates):
             raise error
         base = aggregation.required_plan().base_model
-        sums = [find_object(self._objects, ref) for ref in aggregation.helper_sums]
+        sums = [find_object(self._objects, ref) for ref in aggregation.sum.helper_sums or ()]
         earlier = [find_object(self._objects, ref) for ref in aggregation.earlier_models]
         made = aggregation.made(find_object(self._objects, base), self._before, sums=sums, earlier=earlier)
         if made is None:
@@ -321,8 +307,7 @@ class WhatIf:
             NoSingleUpdatesError: the run is protected.
             FedbusError: see ``by_round``.
         """
-        if self.started.config.protection is not None:
-            raise NoSingleUpdatesError("the influence of a user")
+        protection_of(self.started.config).require_single_updates("the influence of a user")
         changed = self.start_of(other)
         if number not in (None, *self.rounds) or not self.rounds:
             raise ModelUnknownError(

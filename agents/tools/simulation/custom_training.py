@@ -158,7 +158,7 @@ class CustomLearner(EngineLearner):
                 f"the training function returned {found}, and the model has float32 ({len(base)},): {tensors}",
                 hint="return one numpy array with these tensors, flattened, in the order of task.shapes",
             )
-        if state is not None and shared.spec.protection is not None:
+        if state is not None and not shared.uploads.allows_states:
             raise TrainingFunctionError(
                 "the training function returned a state, and a protected run keeps none, because no mask would hide it",
                 hint="return only the parameters",

@@ -13,10 +13,10 @@ from functools import partial
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import RandomBytes, key_stream
 from fedbus.agents.core.privacy.seals import SealContext, public_key_of, sign
 from fedbus.agents.core.rounds.helper_rules import HelperRun, NewAnswer, ReadSpec, statement_for
+from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.events import HelperJoined, RunStarted, SealsChecked, UpdateSubmitted
 from fedbus.bus.interface import DEFAULT_TYPE
@@ -32,7 +32,7 @@ def mask_seed(seed: int, position: int, number: int, user: str) -> bytes:
 
 def simulated_noise(started: RunStarted, helper: str, number: int) -> RandomBytes:
     """Return the random bytes for the noise of a simulated helper in round ``number``."""
-    position = terms_of(started.config).helpers.index(helper)
+    position = protection_of(started.config).helpers.index(helper)
     return key_stream(_derived(started.config.seed, "noise", position, round_since_origin(started, number)))
 
 
@@ -41,7 +41,7 @@ def _derived(*parts: object) -> bytes:
 
 
 class SimulatedHelpers:
-    """All helpers of a protected run.
+    """All helpers of a run. A plain run has none.
 
     Args:
         objects: has the task specifications, and gets the helpers' sums.
@@ -51,7 +51,7 @@ class SimulatedHelpers:
 
     def __init__(self, started: RunStarted, objects: MemoryObjects, *, has_masks: bool) -> None:
         self._started, self._objects, self._has_masks = started, objects, has_masks
-        self._names, seed = terms_of(started.config).helpers, started.config.seed
+        self._names, seed = protection_of(started.config).helpers, started.config.seed
         self._statements = [
             statement_for(
                 started, name, public_key_of(X25519PrivateKey.from_private_bytes(_derived(seed, "seal", name)))

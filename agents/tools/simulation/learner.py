@@ -7,14 +7,14 @@ import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.encodings import encode_state, encode_update, update_norm
+from fedbus.agents.core.learning.encodings import encode_state
 from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
@@ -22,7 +22,7 @@ from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, run_tasks
 from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.agents.core.privacy.client_rules import masked_bytes
+from fedbus.agents.core.privacy.client_uploads import RoundUploads, uploads_for
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -64,6 +64,16 @@ class RoundInputs:
     states: Mapping[str, bytes] = field(default_factory=dict)
     masks_from: int | None = None
     predicts: bool = True
+
+    @cached_property
+    def uploads(self) -> RoundUploads:
+        """The client's rules for the round."""
+        return uploads_for(self.spec)
+
+    def mask_seeds(self, user: str, helpers: int) -> list[bytes]:
+        """Return the seed of the user's mask for each helper, or none if updates get no masks."""
+        seed = self.masks_from
+        return [] if seed is None else [mask_seed(seed, position, self.spec.round, user) for position in range(helpers)]
 
     def states_of(self, tasks: Sequence[TaskAssigned]) -> dict[str, bytes]:
         """Return the states of these tasks' users. Those of all users can take much memory."""
@@ -205,15 +215,8 @@ class EngineLearner:
 
 def checked(user: str, result: TaskResult, shared: RoundInputs) -> TrainedUpdate:
     """Encode and check an update, as client and gateway do. An invalid one is a failed task."""
-    spec, norm = shared.spec, None
     try:
-        if spec.protection is None:
-            data = encode_update(result.delta, spec.encoding)
-            norm = update_norm(data, spec.encoding, len(result.delta), largest=shared.largest)
-        else:
-            seed, helpers = shared.masks_from, range(len(spec.protection.helpers))
-            seeds = [] if seed is None else [mask_seed(seed, position, spec.round, user) for position in helpers]
-            data = masked_bytes(result.delta, result.metrics, spec.protection.clip_norm, seeds)
+        data, norm = shared.uploads.simulate(result, partial(shared.mask_seeds, user), shared.largest)
         state = None if result.state is None else encode_state(result.state)
     except FedbusError as error:
         return failed(user, error)

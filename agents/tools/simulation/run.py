@@ -18,12 +18,12 @@ from typing import Literal, get_args
 import numpy as np
 
 from fedbus.agents.core.client_protocol.runs import Runs
-from fedbus.agents.core.client_protocol.upload_rules import norm_problem
 from fedbus.agents.core.learning.limits import OUTLIER_NORM
 from fedbus.agents.core.learning.scores import ModelScores, details_of, evaluation_of
-from fedbus.agents.core.privacy.client_rules import blank
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_protection import protection_of
+from fedbus.agents.core.rounds.update_checks import norm_problem
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
@@ -131,13 +131,13 @@ class SimulatedRun(Driver):
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
         self._evaluations = _Evaluations(started, dataset.classes, objects, crew, keeps_models=keeps_updates)
-        is_protected = started.config.protection is not None
-        self._helpers = SimulatedHelpers(started, objects, has_masks=keeps_updates) if is_protected else None
+        self._protection = protection_of(started.config)
+        self._helpers = SimulatedHelpers(started, objects, has_masks=keeps_updates)
 
     def finish(self) -> RunFinished:
         """Carry out the run from its first round to its end."""
         self._evaluations.begin(0, self._started.base_model)
-        for joined in self._helpers.joined() if self._helpers else ():
+        for joined in self._helpers.joined():
             self._publish(joined)
         self._publish(RoundStarted(run=self._started.run, round=1))
         return without_waiting(self._run())
@@ -186,8 +186,7 @@ class SimulatedRun(Driver):
         if self._gateway is not None:
             self._gateway.fold(stored, self._dataset)
         self._aggregator.fold(stored)
-        if self._helpers is not None:
-            self._helpers.fold(stored)
+        self._helpers.fold(stored)
         if self._restarts:
             self._crashed |= {restart.agent for restart in self._restarts if restart.is_due(stored)}
             self._restarts = [restart for restart in self._restarts if not restart.is_due(stored)]
@@ -199,7 +198,7 @@ class SimulatedRun(Driver):
 
         A helper answers, an update arrives, the time of a decision comes, or a model has its scores.
         """
-        if self._helpers is not None and (answer := self._helpers.next()) is not None:
+        if (answer := self._helpers.next()) is not None:
             self._publish(answer)
             return
         times = [aggregation.state.next_decision_at() for aggregation in self._aggregator.rounds.values()]
@@ -266,11 +265,11 @@ class SimulatedRun(Driver):
             base_model=arrival.base_model,
             update=reference_to(trained.sha256, len(trained.data), DEFAULT_TYPE),
             encoding=self._started.config.encoding,
-            metrics=trained.metrics if self._helpers is None else blank(trained.metrics.platform),
+            metrics=self._protection.public_metrics(trained.metrics),
             client=arrival.client,
             engine=self._crew.engine,
             norm=trained.norm,
-            times=arrival.times if self._helpers is None else None,
+            times=self._protection.public(arrival.times),
             state=self._states.add(trained.state),
         )
         if self._keeps_updates:

@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
+from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted, UserPayload
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -149,7 +150,7 @@ def simulate(
     arrivals = _arrivals(config, devices, options.starts_at)
     simulated = Simulated(
         devices=devices[:500] if isinstance(devices, str) else type(devices).__name__,
-        has_reports=options.train is None or config.protection is None,
+        has_reports=options.train is None or not protection_of(config).has_reports,
         has_predictions=options.predictions or bool(needs_predictions(config)),
     )
     log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
@@ -210,7 +211,7 @@ def needs_predictions(config: RunConfig) -> str:
     """Return why a run cannot skip the prediction of its users' examples, or an empty text if it can."""
     if config.steps.select != "all":
         return "the run trains on misclassified examples, and not on all (--train-on)"
-    return "" if config.protection is None else "the clients of a protected run report their accuracy"
+    return "the clients of a protected run report their accuracy" if protection_of(config).has_reports else ""
 
 
 def _needs_time(config: RunConfig) -> bool:

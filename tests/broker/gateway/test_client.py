@@ -13,10 +13,11 @@ from fedbus.agents.client import runner, uploader
 from fedbus.agents.client.handshake import GatewayRefusedError
 from fedbus.agents.client.objects import ClientObjects, GatewayUnreachableError
 from fedbus.agents.client.runner import Client
-from fedbus.agents.client.trainer import EngineTrainer, Finished, SyntheticTrainer
+from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer
 from fedbus.agents.client.trainer import Progress as OnProgress
 from fedbus.agents.core.client_protocol import gateway_core
 from fedbus.agents.core.client_protocol.messages import ClientMessage, ProtocolError
+from fedbus.agents.core.privacy.client_uploads import Finished
 from fedbus.agents.core.schemas.events import Progress, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.runtime.address import Address
 from fedbus.bus.client import Bus

@@ -23,10 +23,11 @@ import fedbus
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client, Work
 from fedbus.agents.client.settings import REFUSED_RUN
-from fedbus.agents.client.trainer import EngineTrainer, Finished, SyntheticTrainer, TaskGivenUpError, Trainer
+from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, TaskGivenUpError, Trainer
 from fedbus.agents.core.client_protocol.messages import Ready
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, blank, masked_bytes
+from fedbus.agents.core.privacy.client_uploads import Finished
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundFailed,

@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import create_strategy
-from fedbus.agents.tools.analysis.replay.helpers import HelpersReplay
+from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
 from fedbus.agents.tools.analysis.replay.outcome import (
     ROLES,
     Difference,
@@ -84,13 +84,11 @@ def replay_run(
         "aggregator": AggregatorReplay(started, objects, has_updates=has_updates).check,
         "evaluator": EvaluatorReplay(started, dataset, objects, held_out).check,
     }
-    helpers = HelpersReplay(started) if started.config.protection is not None and "helper" in roles else None
-    if helpers is not None:
-        checks["helper"] = helpers.check
     outcome = Replay(started.run)
     for stored in events:
         for role, check in checks.items():
             if role in roles:
                 check(stored, outcome)
-    outcome.privacy = helpers.summary if helpers else ""
+    if "helper" in roles:
+        replay_helpers(started, events, outcome)
     return outcome

@@ -7,12 +7,14 @@ keeps to them. It cannot check that a helper opened the seals or drew its noise 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.rounds.aggregation import RunAggregation
 from fedbus.agents.core.rounds.helper_rules import check_joined
+from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
@@ -31,7 +33,17 @@ Finding = tuple[str, object, object]
 """What is compared, its recorded value, and the value that the rules give or allow."""
 
 
-class HelpersReplay:
+def replay_helpers(started: RunStarted, events: Iterable[Stored], outcome: Replay) -> None:
+    """Check the run's helpers, if it has any. Add the differences and the run's privacy to ``outcome``."""
+    if protection_of(started.config).helpers:
+        helpers = _HelpersReplay(started)
+        for stored in events:
+            helpers.check(stored, outcome)
+        outcome.privacy = helpers.summary
+        outcome.differences.sort(key=lambda difference: difference.sequence)
+
+
+class _HelpersReplay:
     """Follows the rounds of a protected run, and counts the sums that each user is in."""
 
     def __init__(self, started: RunStarted) -> None:

@@ -15,23 +15,20 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.runs import Runs
-from fedbus.agents.core.client_protocol.upload_rules import (
-    Expected,
-    UpdateRefusedError,
-    check_metrics,
-    check_seals,
-    check_size,
-    check_state,
-    check_values,
-    submission,
-)
+from fedbus.agents.core.client_protocol.upload_rules import submission
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_answers, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import SimulatedLabeller
 from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
+from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
+from fedbus.agents.core.rounds.update_checks import (
+    Expected,
+    UpdateRefusedError,
+    check_state,
+)
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
@@ -159,21 +156,17 @@ class GatewayReplay:
         update = self._objects.get(data.update.sha256)
         if update is None and self._has_updates:
             return "digest: the recording has no such object"
-        norm = data.norm
+        rules = protection_of(expected.config)
         # Only a recording with all objects has the states of users.
         state = None if data.state is None else self._objects.get(data.state.sha256)
         try:
             if state is not None:
                 check_state(state, expected)
-            check_metrics(data.metrics, expected, has_predictions=self._has_predictions)
+            rules.check_metrics(data.metrics, expected, has_predictions=self._has_predictions)
             if not self._is_simulated:
-                check_seals(data.seals, expected)
-            if expected.config.protection is not None:
-                check_size(data.update.size, expected, data.update.size)
-                norm = None
-            elif update is not None:
-                # The digest of the update was checked when the recording was read.
-                norm = _norm_to_expect(check_values(update, expected), data.norm)
+                rules.check_seals(data.seals)
+            # The digest of the update was checked when the recording was read.
+            norm = _norm_to_expect(rules.check_values(update, data.update.size, expected), rules.public(data.norm))
         except UpdateRefusedError as error:
             return f"{error.code}: {error.message}"
         return submission(
@@ -189,9 +182,9 @@ class GatewayReplay:
         )
 
 
-def _norm_to_expect(replayed: float, recorded: float | None) -> float | None:
-    """Return the recorded norm if it agrees with the replayed one. Older gateways did not record it."""
-    is_same = recorded is None or math.isclose(replayed, recorded, rel_tol=NORM_TOLERANCE)
+def _norm_to_expect(replayed: float | None, recorded: float | None) -> float | None:
+    """Return the recorded norm unless it differs from a replayed one. Older gateways did not record it."""
+    is_same = recorded is None or replayed is None or math.isclose(replayed, recorded, rel_tol=NORM_TOLERANCE)
     return recorded if is_same else replayed
 
 

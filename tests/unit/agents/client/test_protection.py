@@ -10,8 +10,9 @@ import pytest
 
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.settings import REFUSED_RUN, read_demands
-from fedbus.agents.client.trainer import Finished, Progress, ProtectedTaskError, SyntheticTrainer
+from fedbus.agents.client.trainer import Progress, SyntheticTrainer
 from fedbus.agents.core.learning.task import TaskInputError, TaskProgress
+from fedbus.agents.core.privacy.client_uploads import Finished, ProtectedTaskError
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.settings import SettingsError

@@ -8,8 +8,9 @@ import pytest
 from websockets.asyncio.server import ServerConnection, serve
 
 from fedbus.agents.client.runner import Client
-from fedbus.agents.client.trainer import Finished, Progress
+from fedbus.agents.client.trainer import Progress
 from fedbus.agents.core.client_protocol.messages import Assignment, UploadRejected, Welcome, parse_whole
+from fedbus.agents.core.privacy.client_uploads import Finished
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.runtime.address import Address

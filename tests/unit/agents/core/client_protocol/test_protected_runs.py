@@ -14,8 +14,9 @@ from fedbus.agents.core.client_protocol.messages import (
     WholeUpdate,
     encode_whole,
 )
-from fedbus.agents.core.client_protocol.upload_rules import UpdateRefusedError, validate_upload
+from fedbus.agents.core.client_protocol.upload_rules import validate_upload
 from fedbus.agents.core.privacy.client_rules import blank
+from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from tests.builders import ANY_REF, PARAMETERS, assigned, config, planned, run_started

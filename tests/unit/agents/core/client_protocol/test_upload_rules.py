@@ -11,17 +11,16 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import ProtocolError
-from fedbus.agents.core.client_protocol.upload_rules import (
+from fedbus.agents.core.client_protocol.upload_rules import Progression, validate_upload
+from fedbus.agents.core.learning.encodings import encode_update
+from fedbus.agents.core.learning.limits import value_bound
+from fedbus.agents.core.rounds.update_checks import (
     Expected,
-    Progression,
     UpdateRefusedError,
     check_metrics,
     check_size,
     check_values,
-    validate_upload,
 )
-from fedbus.agents.core.learning.encodings import encode_update
-from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from tests.builders import config
 

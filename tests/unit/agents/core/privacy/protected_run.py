@@ -7,7 +7,9 @@ import numpy as np
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from fedbus.agents.core.privacy.client_rules import ClientPolicy, blank, check_task, mask_update
+from fedbus.agents.core.learning.task import TaskResult
+from fedbus.agents.core.privacy.client_rules import ClientPolicy, blank, check_task
+from fedbus.agents.core.privacy.client_uploads import uploads_for
 from fedbus.agents.core.privacy.seals import public_key_of, sign
 from fedbus.agents.core.rounds.aggregation import RunAggregation
 from fedbus.agents.core.rounds.helper_rules import HelperRun, NewAnswer, ReadSpec, opened_with, statement_for
@@ -95,7 +97,8 @@ class ProtectedRun(Driver):
         """Return the event with the masked update of a task."""
         spec = self.spec_of(task)
         delta = delta_of(task.user) if delta is None else delta
-        upload = mask_update(delta, blank("native"), task, spec, check_task(task, spec, ClientPolicy()))
+        uploads = uploads_for(spec, check_task(task, spec, ClientPolicy()))
+        upload = uploads.encode(task, TaskResult(delta, blank("native")))
         return UpdateSubmitted(
             run=RUN,
             round=task.round,

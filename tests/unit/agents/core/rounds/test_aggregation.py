@@ -123,7 +123,7 @@ def test_only_updates_above_the_limit_are_clipped() -> None:
     aggregation = given.read()
     assert given.add(aggregation) == 5
     given.close(aggregation)
-    assert (aggregation.limit.norm, given.add(aggregation), aggregation.wanted()) == (6.0, 1, [])
+    assert (aggregation.sum.limit.norm, given.add(aggregation), aggregation.wanted()) == (6.0, 1, [])
     total, factor = VectorSum(PARAMETERS), clip_factor(2000.0, 6.0)
     for delta in (*HONEST, HUGE * factor):
         total.add(delta, 2)
@@ -174,7 +174,7 @@ def test_the_median_does_not_clip() -> None:
     aggregation = given.read()
     given.add(aggregation)
     given.close(aggregation)
-    assert (aggregation.limit.norm, aggregation.wanted()) == (None, [])
+    assert (aggregation.sum.limit.norm, aggregation.wanted()) == (None, [])
     assert publish(aggregation, given.objects).clip_norm is None
 
 
@@ -183,7 +183,7 @@ def test_the_fixed_norm_of_a_run_clips_first() -> None:
     aggregation = given.read()
     given.add(aggregation)
     given.close(aggregation)
-    assert aggregation.limit.norm == 1.5
+    assert aggregation.sum.limit.norm == 1.5
     given.add(aggregation)
     late = given.read()
     given.add(late)
@@ -208,7 +208,7 @@ def test_a_run_without_clip_to_median_does_not_clip() -> None:
     aggregation = given.read()
     given.add(aggregation)
     given.close(aggregation)
-    assert (aggregation.limit.norm, aggregation.wanted()) == (None, [])
+    assert (aggregation.sum.limit.norm, aggregation.wanted()) == (None, [])
     assert "clip_norm" not in publish(aggregation, given.objects).model_dump_json()
     assert "clip_to_median" not in given.started.model_dump_json()
 

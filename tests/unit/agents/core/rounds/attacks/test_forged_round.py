@@ -49,7 +49,7 @@ def model_of(
     for pending in aggregation.wanted():
         aggregation.add(pending, objects[pending.update.update.sha256])
     # Several aggregators cannot share the round, because the attack needs all updates in one place.
-    assert attack is None or not aggregation.can_merge
+    assert attack is None or not aggregation.sum.can_merge
     made = aggregation.made(BASE.tobytes(), None)
     assert made is not None
     return made.model

@@ -1,0 +1,120 @@
+"""Choose what leaves a client for its tasks: plain updates with their details, or only masked updates.
+
+The native client and the simulation call the object that ``uploads_for`` returns.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from fedbus.agents.core.learning.encodings import encode_update, update_norm
+from fedbus.agents.core.learning.task import TaskProgress, TaskResult, encode_upload
+from fedbus.agents.core.privacy.client_rules import blank, masked_bytes
+from fedbus.agents.core.privacy.masks import SEED_BYTES
+from fedbus.agents.core.privacy.seals import SealContext, seal
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.protection import Statement, TaskProtection
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.bus.errors import FedbusError
+
+MaskSeeds = Callable[[int], Sequence[bytes]]
+"""Returns the seeds of a simulated user's masks for so many helpers, or none to leave the masks out."""
+
+
+class ProtectedTaskError(FedbusError):
+    """A client cannot do a task of a protected run. The cause is only in its log, because it may describe examples."""
+
+    code = "protected_task"
+
+
+@dataclass(frozen=True)
+class Finished:
+    """Result of a task: the bytes to upload, which are the encoded update and maybe the user's state, and metrics.
+
+    A masked update also has seals. Each repeated upload sends the same bytes and seals.
+    """
+
+    data: bytes
+    metrics: UpdateMetrics
+    seals: tuple[str, ...] = ()
+
+
+class RoundUploads:
+    """The interface, with the rules of a plain round.
+
+    Attributes:
+        spec: the settings of the round's tasks.
+        allows_states: whether a user's state may leave the client.
+    """
+
+    allows_states = True
+
+    def __init__(self, spec: TaskSpec) -> None:
+        self.spec = spec
+
+    def encode(self, task: TaskAssigned, result: TaskResult) -> Finished:
+        """Return all that the client sends for a task.
+
+        Raises:
+            FedbusError: the update cannot be encoded, or a helper's seal key is invalid (``StatementError``).
+        """
+        return Finished(encode_upload(result, self.spec.encoding), result.metrics)
+
+    def simulate(self, result: TaskResult, seeds: MaskSeeds, largest: float | None) -> tuple[bytes, float | None]:
+        """Return the encoded update of a simulated user, and its L2 norm if a gateway would see it.
+
+        Raises:
+            FedbusError: a gateway would reject the update, for example for a magnitude above ``largest``.
+        """
+        data = encode_update(result.delta, self.spec.encoding)
+        return data, update_norm(data, self.spec.encoding, len(result.delta), largest=largest)
+
+    def public_progress(self, progress: TaskProgress) -> TaskProgress:
+        """Return what the gateway may know of a task's progress."""
+        return progress
+
+    def public_error(self, error: FedbusError) -> FedbusError:
+        """Return what the gateway may know of a task's failure."""
+        return error
+
+
+class _MaskedUploads(RoundUploads):
+    """The rules of a protected round: only the phase and the masked update leave the client."""
+
+    allows_states = False
+
+    def __init__(self, spec: TaskSpec, terms: TaskProtection, statements: Sequence[Statement]) -> None:
+        super().__init__(spec)
+        self._terms, self._statements = terms, statements
+
+    def encode(self, task: TaskAssigned, result: TaskResult) -> Finished:
+        # Two uploads must never share a seed, because their difference would have no mask.
+        seeds = [os.urandom(SEED_BYTES) for _ in self._terms.helpers]
+        seals = tuple(
+            seal(seed, each.seal_key, SealContext(task.run, task.round, task.user, each.helper, task.spec.sha256))
+            for seed, each in zip(seeds, self._statements, strict=True)
+        )
+        data = masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds)
+        return Finished(data, blank(result.metrics.platform), seals)
+
+    def simulate(self, result: TaskResult, seeds: MaskSeeds, largest: float | None) -> tuple[bytes, None]:
+        return masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds(len(self._terms.helpers))), None
+
+    def public_progress(self, progress: TaskProgress) -> TaskProgress:
+        return TaskProgress(progress.phase, 0)
+
+    def public_error(self, error: FedbusError) -> FedbusError:
+        return ProtectedTaskError("the cause is in the client's log, because the run is protected")
+
+
+def uploads_for(spec: TaskSpec, statements: Sequence[Statement] = ()) -> RoundUploads:
+    """Return the client's rules for a round.
+
+    Args:
+        spec: the content of ``task.spec``. The caller has checked its digest.
+        statements: the result of ``check_task``. Only ``encode`` needs them.
+    """
+    return RoundUploads(spec) if spec.protection is None else _MaskedUploads(spec, spec.protection, statements)

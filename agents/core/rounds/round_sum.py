@@ -1,0 +1,203 @@
+"""Add the updates of a round to the strategy's accumulator, after clipping them and scaling stale ones down."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+
+import numpy as np
+
+from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, clipped_parts
+from fedbus.agents.core.learning.selection import ExampleCounts, steps_taken
+from fedbus.agents.core.rounds.server_update import (
+    NormLimit,
+    staleness_factor,
+)
+from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
+from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
+from fedbus.agents.core.schemas.protection import RoundPrivacy
+from fedbus.agents.core.strategies.accumulators import RunningMean
+from fedbus.agents.core.strategies.registry import AnyStrategy
+from fedbus.agents.core.strategies.strategy import (
+    Accumulator,
+    LocalWork,
+    StrategyBrokenError,
+    StrategyFailedError,
+    attributed_to_strategy,
+    needs_work,
+)
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.values import Ref
+
+MAX_TOGETHER = 1 << 18
+"""Parameters of the largest model whose updates are added together. For larger ones, the time for calls is small, and
+the copies would need much memory."""
+
+
+class RoundSum:
+    """The added updates of one round. ``Protection.new_sum`` creates it.
+
+    Args:
+        strategy: the run's strategy, or why this machine cannot create it.
+
+    Attributes:
+        added: for each added update, by its stream sequence: the limit of its L2 norm, or None if it needed none.
+        limit: the limit of the updates' L2 norm, to which larger updates are clipped.
+        privacy: what ``model.published`` says about privacy, once ``finish`` has returned.
+    """
+
+    def __init__(self, started: RunStarted, state: RoundState, strategy: AnyStrategy | FedbusError) -> None:
+        self._started, self._config, self._state, self._strategy = started, started.config, state, strategy
+        self._accumulator: Accumulator | None = None
+        self.added: dict[int, float | None] = {}
+        self.limit = self._new_limit()
+        self.privacy: RoundPrivacy | None = None
+
+    def add_together(self, updates: Sequence[tuple[PendingUpdate, Buffer]]) -> bool:
+        """Add small updates at once, or return False without adding any."""
+        plan = self._state.plan
+        if plan is None or plan.largest_value is None or len(updates) < 2 or self._parameters > MAX_TOGETHER:
+            return False
+        if self._config.encoding != "float32" or any(
+            self.has(pending) or self.limit.of(pending) is not None or self.scale_of(pending) is not None
+            for pending, _ in updates
+        ):
+            return False
+        if any(len(data) != 4 * self._parameters for _, data in updates) or not self.can_merge:
+            return False
+        assert isinstance(self._accumulator, RunningMean)
+        deltas = np.concatenate([np.frombuffer(data, "<f4") for _, data in updates]).reshape(len(updates), -1)
+        if not self._accumulator.add_rows(deltas, [pending.weight for pending, _ in updates], plan.largest_value):
+            return False
+        self.added |= {pending.sequence: None for pending, _ in updates}
+        return True
+
+    def add(self, pending: PendingUpdate, data: Buffer) -> None:
+        """Add one update, or replace it: see ``RoundAggregation.add``."""
+        sequence, weight = pending.sequence, pending.weight
+        self.limit.check(pending)
+        accumulator = self._ready_accumulator()
+        if sequence in self.added:
+            if not isinstance(accumulator, RunningMean):
+                raise StrategyFailedError(
+                    f"strategy {self._config.strategy} sets CLIPS, but its accumulator is not a RunningMean"
+                )
+            accumulator.remove(self._parts(pending, data, self.added[sequence]), weight)
+            del self.added[sequence]
+        limit = self.limit.of(pending)
+        parts = self._parts(pending, data, limit)
+        work = self._work_of(pending)
+        with attributed_to_strategy(self._config.strategy, "adding an update"):
+            if needs_work(accumulator):
+                accumulator.add_trained(pending.update.user, parts, weight, work)
+            else:
+                accumulator.add(pending.update.user, parts, weight)
+        self.added[sequence] = limit
+
+    def _work_of(self, pending: PendingUpdate) -> LocalWork:
+        """Return how the client trained the update, according to its checked metrics and the run's settings."""
+        metrics, config = pending.update.metrics, self._config
+        counts = ExampleCounts(metrics.examples, metrics.mismatched_images, metrics.trained_images)
+        training, staleness = config.training, self._state.round - pending.update.round
+        return LocalWork(
+            steps=steps_taken(counts, config.steps, training.epochs, own_examples=metrics.own_examples),
+            # The task of a stale update is from an earlier round, where the learning rate was higher.
+            learning_rate=self._plan.learning_rate / training.learning_rate_decay**staleness,
+            momentum=training.momentum,
+            proximal=training.proximal,
+        )
+
+    def _ready_accumulator(self) -> Accumulator:
+        """Return the round's accumulator. The strategy creates it on the first call."""
+        if self._accumulator is None:
+            with attributed_to_strategy(self._config.strategy, "new_accumulator"):
+                try:
+                    if isinstance(self._strategy, FedbusError):
+                        raise self._strategy
+                    self._accumulator = self._strategy.new_accumulator(self._parameters)
+                except FedbusError as error:
+                    raise StrategyFailedError(f"strategy {self._config.strategy}: {error.message}"[:400]) from error
+        return self._accumulator
+
+    @property
+    def can_merge(self) -> bool:
+        """Whether several aggregators can sum parts of the updates and ``merge`` their partial sums."""
+        if self._state.plan is None or self._state.plan.largest_value is None:
+            # Without a bound on values, the order of the updates decides which of them overflows the sum.
+            return False
+        with contextlib.suppress(StrategyBrokenError):
+            self._ready_accumulator()
+        # A user-defined subclass may keep more than the sum.
+        return type(self._accumulator) is RunningMean
+
+    def has(self, pending: PendingUpdate) -> bool:
+        """Return whether this update was added, by itself or with a partial sum."""
+        return pending.sequence in self.added
+
+    def total(self) -> memoryview:
+        """Return the sum of all added updates, for ``merge`` in another aggregator."""
+        assert isinstance(self._accumulator, RunningMean)
+        return self._accumulator.total
+
+    def merge(self, updates: Sequence[PendingUpdate], total: Buffer) -> None:
+        """Add the partial sum ``total`` of these updates, none of which was added yet. The round must be closed.
+
+        Raises:
+            FedbusError: ``total`` is not a valid partial sum; nothing was added.
+        """
+        bound, accumulator = self._plan.largest_value, self._ready_accumulator()
+        assert isinstance(accumulator, RunningMean)
+        assert bound is not None
+        assert self._state.closed is not None
+        assert not any(map(self.has, updates))
+        accumulator.merge(total, [pending.weight for pending in updates], bound)
+        self.added |= {pending.sequence: self.limit.of(pending) for pending in updates}
+
+    def subtract(self, pending: PendingUpdate, data: Buffer) -> None:
+        """Subtract an update from a mean. Other accumulators cannot do that, and keep it."""
+        if type(self._accumulator) is RunningMean and self.has(pending):
+            self._accumulator.remove(self._parts(pending, data, self.added.pop(pending.sequence)), pending.weight)
+
+    def _new_limit(self) -> NormLimit:
+        config = self._config
+        if config.attack is not None and config.attack.changes_updates:
+            # The limits apply to the forged updates: see ``attacks/forging.py``.
+            return NormLimit(self._state)
+        clips = not isinstance(self._strategy, FedbusError) and self._strategy.CLIPS
+        return NormLimit(self._state, config.clip_norm, config.clip_to_median if clips else None)
+
+    def _parts(self, pending: PendingUpdate, data: Buffer, limit: float | None) -> Sequence[UpdatePart]:
+        update, bound = pending.update, self._plan.largest_value
+        # check=False: every accumulator must reject NaN and infinities, so a separate check is not needed.
+        return clipped_parts(
+            data,
+            update.encoding,
+            self._parameters,
+            limit,
+            norm=update.norm,
+            largest=bound,
+            check=False,
+            scale=self.scale_of(pending),
+        )
+
+    def scale_of(self, pending: PendingUpdate) -> np.float32 | None:
+        """Return the factor for the values of a stale update, or None if it is 1."""
+        return staleness_factor(self._config.asynchronous, self._state.round - pending.update.round)
+
+    @property
+    def helper_sums(self) -> list[Ref] | None:
+        """The objects that ``finish`` needs, or None while the round has to wait for one."""
+        return []
+
+    def finish(self, helper_sums: Sequence[Buffer]) -> Accumulator | None:
+        """Return the accumulator for the strategy's step, or None if no update was added."""
+        return self._accumulator
+
+    @property
+    def _plan(self) -> RoundPlanned:
+        assert self._state.plan is not None, "updates count only after the plan"
+        return self._state.plan
+
+    @property
+    def _parameters(self) -> int:
+        return self._plan.base_model.size // 4
