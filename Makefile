@@ -30,8 +30,8 @@ demo:           ## Run one federated run of 100 users in two headless browsers, 
 scenario:       ## Run the main job with ViT-base, up to its report. Takes PHOTOS=folder, LABELLER=openai and USERS=10.
 	@sh .ci/scenario.sh $(ARGS)
 
-EXAMPLES := $(basename $(notdir $(wildcard docs/examples/*.md)))
-example: setup-dev  ## Do what a page of docs/examples says: make example NAME=logistic_regression.
+EXAMPLES := logistic_regression photos $(basename $(notdir $(wildcard docs/examples/*.md)))
+example: setup-dev  ## Run an example of the documentation: make example NAME=logistic_regression.
 	@test -n "$(NAME)" || { echo "name one: make example NAME=… ($(EXAMPLES))" >&2; exit 2; }
 	@$(PY) docs/run_example.py $(NAME)
 

@@ -1,7 +1,7 @@
 """Run a documentation page in its own folder: write its files, and run its commands and programs in order.
 
-``python docs/run_example.py NAME`` runs a page of docs/examples; tests run all pages. A comment before a block says why
-it is not run: ``<!-- not run: it needs Docker -->``.
+``python docs/run_example.py NAME`` runs an example; tests run all pages. A comment before a block says why it is not
+run: ``<!-- not run: it needs Docker -->``.
 """
 
 from __future__ import annotations
@@ -13,11 +13,15 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-PAGES = Path(__file__).parent / "examples"
+DOCS = Path(__file__).parent
+EXAMPLES = {page.stem: (page, "") for page in DOCS.glob("examples/*.md")} | {
+    "logistic_regression": (DOCS / "tutorial.md", "## The same for vectors"),
+    "photos": (DOCS / "examples" / "vit.md", "## Your own classes"),
+}
+"""The page of each example, and the heading from which it is run."""
 READY_S = 90
 """Seconds until a command of `LASTING` must be ready."""
 LASTING = {
@@ -154,20 +158,22 @@ class Reader:
             time.sleep(0.1)
 
 
-def names() -> Iterator[str]:
-    """Yield the names of the pages in docs/examples."""
-    return (page.stem for page in sorted(PAGES.glob("*.md")))
+def read_example(name: str) -> str:
+    """Return the text of an example, from its heading to the end of its page."""
+    page, heading = EXAMPLES[name]
+    text = page.read_text(encoding="utf-8")
+    return text[text.index(heading) :]
 
 
 def main() -> None:
     """Command line of this module."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("name", choices=list(names()))
+    parser.add_argument("name", choices=sorted(EXAMPLES))
     parser.add_argument("--folder", type=Path, help="where it runs; default: runs/example-NAME")
     arguments = parser.parse_args()
     with Reader(arguments.folder or Path("runs") / f"example-{arguments.name}") as reader:
         try:
-            reader.read((PAGES / f"{arguments.name}.md").read_text(encoding="utf-8"))
+            reader.read(read_example(arguments.name))
         except FailedError as error:
             sys.exit(str(error))
 

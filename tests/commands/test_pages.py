@@ -32,12 +32,10 @@ NEEDED = ("fedbus up --clients native:2", "fedbus up")
 """Commands that other pages tell the reader to have running, in a sentence. The first that a page names is started."""
 FINISHED = "a finished run, here `shop`"
 """Marks a page that needs a run from earlier."""
-EXAMPLE = "docs/examples/logistic_regression.md"
-"""A page with a test of its own, which also checks the result."""
 FULL_SIZE = {
     *(f"docs/{name}.md" for name in ("data", "methods", "models", "privacy", "strategies")),
     *(f"docs/guides/{name}.md" for name in ("compare", "edge_site", "lab", "lesson", "runs", "simulate", "what_if")),
-    *(f"docs/examples/{name}.md" for name in ("photos", "rare_class", "slow_devices", "spam_filter", "text")),
+    *(f"docs/examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text", "vit")),
 }
 """Pages that take half a minute or more. Other tests run the same commands with less data."""
 
@@ -53,12 +51,10 @@ def _module() -> ModuleType:
 
 
 reading = _module()
+EXAMPLE = reading.read_example("logistic_regression")
+"""The end of the tutorial. It has a test of its own, which also checks the result."""
 BLOCKS = {str(page.relative_to(ROOT)): reading.blocks(page.read_text()) for page in PAGES}
-RUN = [
-    name
-    for name, blocks in BLOCKS.items()
-    if name not in {*ELSEWHERE, EXAMPLE} and any(not block.not_run for block in blocks)
-]
+RUN = [name for name, blocks in BLOCKS.items() if name not in ELSEWHERE and any(not block.not_run for block in blocks)]
 NOT_RUN = [
     (f"{name}:{block.line}", block.not_run) for name, blocks in BLOCKS.items() for block in blocks if block.not_run
 ]
@@ -83,7 +79,7 @@ def reader(folder: Path) -> Any:
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("name", [pytest.param(name, marks=[pytest.mark.full] * (name in FULL_SIZE)) for name in RUN])
 def test_a_page_works_as_printed(name: str, tmp_path: Path) -> None:
-    page = (ROOT / name).read_text()
+    page = (ROOT / name).read_text().removesuffix(EXAMPLE)
     given(name, tmp_path)
     with reader(tmp_path) as page_reader:
         needed = next((command for command in NEEDED if f"`{command}`" in page), "")
@@ -100,7 +96,7 @@ def test_a_page_works_as_printed(name: str, tmp_path: Path) -> None:
 @pytest.mark.full
 def test_the_example_trains_a_user_defined_model(tmp_path: Path) -> None:
     with reader(tmp_path) as page_reader:
-        page_reader.read((ROOT / EXAMPLE).read_text())
+        page_reader.read(EXAMPLE)
     (report,) = tmp_path.glob("runs/*/report.json")
     # The page promises 73 %.
     assert json.loads(report.read_text())["final"]["accuracy"] > 0.7
@@ -131,7 +127,12 @@ def test_what_is_not_run_says_why(place: str, reason: str) -> None:
     pytest.skip(f"{place} is not run: {reason}")
 
 
+@pytest.mark.parametrize("name", sorted(reading.EXAMPLES))
+def test_every_example_has_something_to_run(name: str) -> None:
+    assert any(not block.not_run for block in reading.blocks(reading.read_example(name)))
+
+
 def test_the_example_has_ten_lines() -> None:
-    model, commands = BLOCKS[EXAMPLE]
+    model, commands = reading.blocks(EXAMPLE)
     written = [line for line in model.text.splitlines() if line and not line.startswith("#")]
     assert len(written) + len(commands.commands) <= 10

@@ -32,7 +32,7 @@ async def test_the_programs_of_the_page_run_in_order(shell: Shell, fedbus_system
     assert await own.ended(within_s=200) == 0, own.said
     assert "320 examples for training" in own.said
     fedbus_system.write(shell.folder / ".fedbus")
-    for program, says in ((connected, "cancelled with the best model in round"), (recorded, "native-2")):
+    for program, says in ((connected, "completed with the best model in round"), (recorded, "native-2")):
         running = await shell.start_program(sys.executable, "-c", program)
         assert await running.ended(within_s=60) == 0, running.said
         assert says in running.said
