@@ -15,7 +15,8 @@ from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import user_results
 from fedbus.agents.tools.analysis.replay import Replay, replay_run
-from fedbus.agents.tools.analysis.tables import TableName, as_frame, table_of
+from fedbus.agents.tools.analysis.result_table import as_frame
+from fedbus.agents.tools.analysis.tables import TableName, table_of
 from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.bus.recording import files
 from fedbus.results import Event, Report, public_event, report_of
@@ -50,7 +51,7 @@ class Recording:
         return report_of(self.view, self._details, self._recorded.events)
 
     def table(self, name: TableName) -> Any:
-        """Return a table as a data frame of pandas or polars.
+        """Return a table as a data frame of pandas.
 
         Args:
             name: ``rounds``, ``users`` (one row per task), ``clients``, ``classes`` (precision, recall, F1 and
@@ -58,7 +59,6 @@ class Recording:
 
         Raises:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.
-            PackageMissingError: Neither pandas nor polars is installed.
             TableUnknownError: There is no table with this name.
         """
         if name in ("rounds", "classes"):
@@ -112,7 +112,6 @@ class Recording:
             ObjectMissingError: The recording lacks updates or held-out examples. ``--include all`` records them.
             NoSingleUpdatesError: The run is protected, so only its strategy can be changed.
             FedbusError: The strategy, a setting or a user is unknown.
-            PackageMissingError: Neither pandas nor polars is installed.
         """
         name = name_of(strategy) if isinstance(strategy, type) else strategy
         what_if = WhatIf(self._recorded)

@@ -9,12 +9,11 @@ from datetime import datetime
 from typing import Any
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
-from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
-from fedbus.agents.tools.analysis.report.text import best_in_words, further_headings, model_rows
+from fedbus.agents.tools.analysis.report.text import best_in_words, model_headings, model_rows
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
@@ -52,12 +51,12 @@ class Event:
         return self.data.TYPE
 
 
-class Report(report.Report):
+class Report(report.RunReport):
     """The content of ``report.json`` as typed fields. Notebooks display it as a table."""
 
     def __repr__(self) -> str:
         metric, value = metric_of(self.kind), self.final.accuracy
-        return f"<Report of {self.run}: {self.status}, {metric.name} {NONE if value is None else metric.text(value)}>"
+        return f"<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
 
     def _repr_html_(self) -> str:
         reason = f" ({self.reason})" if self.reason else ""
@@ -65,16 +64,7 @@ class Report(report.Report):
         caption = f"{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all{best}"
         if self.privacy is not None:
             caption = f"{caption}; {self.privacy.line}. {' '.join(self.privacy.notes)}"
-        scores = metric_of(self.kind, is_protected=self.privacy is not None).headings(noun_for_examples(self.kind))
-        headings = (
-            "model",
-            *scores,
-            *further_headings(self),
-            "loss",
-            "ε" if self.privacy else "trained",
-            "updates",
-            "seconds",
-        )
+        headings = ("model", *model_headings(self), "seconds")
         return as_html(TextTable(caption, headings, model_rows(self, "{:.1f}".format)))
 
 

@@ -17,7 +17,6 @@ from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, d
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError, open_task_type
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.views.metric import metric_in
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_remembering
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -89,7 +88,7 @@ class Evaluator:
         else:
             log.info(
                 "%s %.4f, base %.4f",
-                metric_in(evaluated.updated).name,
+                evaluated.updated.metric.name,
                 evaluated.updated.value,
                 evaluated.base.value,
                 extra={"run": started.run, "round": number},

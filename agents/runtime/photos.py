@@ -16,6 +16,7 @@ from fedbus.agents.core.learning.interfaces import Copies
 from fedbus.agents.core.learning.task_types.image_classification import ImageClassification
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.predictions import (
     Compared,
     Outcome,
@@ -28,7 +29,6 @@ from fedbus.agents.core.views.predictions import (
 from fedbus.agents.runtime.run_control.run_lookup import RunModels, find_models
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.recording.files import read_document
@@ -83,9 +83,9 @@ class Photos(Frozen):
 
 async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
     """Return the photos for the best trained model, or for the nearest one whose predictions are known."""
-    if started.config.kind != DEFAULT_KIND:
+    if not (has := contents_of(started)).images:
         return Photos(missing="the run has no images")
-    if started.config.protection is not None:
+    if not has.user_figures:
         return Photos(missing="a protected run reports no predictions")
     models = await find_models(bus, started)
     if not (rounds := predicted_rounds(models.models, models.scores.values())):

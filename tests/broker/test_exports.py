@@ -14,7 +14,9 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
-from fedbus.agents.tools.analysis.tables import RoundRow, as_csv, round_rows, table_of
+from fedbus.agents.tools.analysis.report.build import RoundReport
+from fedbus.agents.tools.analysis.result_table import as_csv
+from fedbus.agents.tools.analysis.tables import table_of
 from fedbus.agents.tools.exports import exporter as exporter_module
 from fedbus.agents.tools.exports.exporter import (
     EXPORT_TARGETS,
@@ -53,7 +55,7 @@ class FakeExporter:
     def begin(self, view: RunView) -> None:
         self.calls.append([])
 
-    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+    def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         self.calls.append([row.round for row in rounds])
 
     def end(self, view: RunView) -> None:
@@ -95,7 +97,7 @@ async def test_an_interrupted_export_is_closed(
     await bus.publish(events[0])
     fake, has_begun = FakeExporter(), asyncio.Event()
 
-    def no_rounds(_: RunView) -> list[RoundRow]:
+    def no_rounds(_: RunView) -> list[RoundReport]:
         has_begun.set()
         return []
 
@@ -116,7 +118,7 @@ class FailingExporter(FakeExporter):
         super().__init__()
         self.failures = list(failures)
 
-    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+    def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         if self.failures:
             raise self.failures.pop()
         super().take(rounds, view)
@@ -181,8 +183,10 @@ async def test_parquet_keeps_types_and_rows(bus: Bus, events: list[Payload], uni
     rounds = polars.read_parquet(tmp_path / unique_run / "rounds.parquet")
     # The other fields are only for protected runs, those that estimate a quantity, and those with a backdoor.
     later = ["own_accuracy_before", "precision", "recall", "f1", "auc", "megabytes_up", "megabytes_down"]
-    assert rounds.columns == [*RoundRow._fields[:12], *later]
-    assert rounds.rows() == [tuple(getattr(row, name) for name in rounds.columns) for row in round_rows(view)]
+    first = ["round", "accuracy", "loss", "mismatched_images", "trained_images", "updates_accepted", "updates_missing"]
+    first += ["updates_rejected", "seconds", "evaluation_seconds", "model_sha256", "failed"]
+    assert rounds.columns == [*first, *later]
+    assert rounds.rows() == table_of(view, "rounds").rows
     assert str(polars.read_parquet(tmp_path / unique_run / "users.parquet")["assigned_at"].dtype.time_zone) == "UTC"
 
 

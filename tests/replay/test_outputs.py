@@ -19,7 +19,8 @@ from typer.testing import CliRunner
 
 import fedbus
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.tables import TABLES, as_csv, round_rows, table_of
+from fedbus.agents.tools.analysis.result_table import as_csv
+from fedbus.agents.tools.analysis.tables import TABLES, round_rows, table_of
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.event_lines import detailed_line
 from fedbus.agents.tools.cli.main import app

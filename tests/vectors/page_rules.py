@@ -7,9 +7,10 @@ from typing import Any
 
 from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.classes import rare_classes
-from fedbus.agents.core.views.metric import error_text, metric_by, metric_of
+from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.pace import about
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
 from tests.builders import config
@@ -27,9 +28,9 @@ def page_rule_cases() -> dict[str, list[Any]]:
             _classes([[90, 3, 1, 2], [2, 3, 0, 0], [0, 0, 0, 0], [1, 0, 0, 1]], [0.5, 0.875, None, 1.0]),
         ],
         "criteria": [
-            [text, metric_by(Criterion.parse(text)).named(0.742)] for text in ("loss", "f1", "auc", "recall:a:b")
+            [text, Criterion.parse(text).metric().named(0.742)] for text in ("loss", "f1", "auc", "recall:a:b")
         ],
-        "errors": [[error, error_text(error)] for error in (0, 0.012345, 12_345)],
+        "errors": [[error, MEAN_ERROR.text(error)] for error in (0, 0.012345, 12_345)],
         "metrics": [
             [kind, value, [metric_of(kind).name, metric_of(kind).text(value), noun_for_examples(kind)]]
             for kind, value in product(KINDS, (0.742, 0.5, 1))

@@ -32,6 +32,7 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
         "reason": finished.reason if finished else "",
         "seed": started.config.seed if started else None,
         "kind": started.config.kind if started else None,
+        "has": {**vars(view.has), "helpers": list(view.has.helpers)},
         "users": view.users,
         "rounds_planned": view.rounds_planned,
         "base_model": started.base_model.sha256 if started else None,
@@ -46,7 +47,7 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
         "cost": [cost._asdict() for cost in (*view.cost.rounds.values(), view.cost.total)],
         "own_accuracy": [{"round": number, "accuracy": value} for number, value in view.own_accuracy.items()],
         "labels": _labels(view.labels),
-        "waiting": view.users - len(view.labelled),
+        "waiting": view.unlabelled_users,
         "labelled": [{"user": user, "at": _time(at)} for user, at in view.labelled.items()] if tasks else [],
         "clients": [_client(client) for client in view.clients.values()],
         "latest": [{"round": number, "user": user} for number, user in view.latest],
@@ -103,7 +104,7 @@ def round_json(view: RoundView, *, tasks: bool = True) -> Json:
         "strategy": published.strategy if published else None,
         "score": _score(view.evaluation.updated if view.evaluation else None),
         "tasks": tasks_json(view) if tasks else [],
-        **(_answers(view) if view.is_masked else {}),
+        **(_answers(view) if view.has.helpers else {}),
     }
 
 

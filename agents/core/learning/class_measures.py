@@ -16,6 +16,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.schemas.measures import MEASURES, Counts
+
 Values = tuple[float | None, ...]
 """One value from 0 to 1 for each class, or None where it is undefined."""
 
@@ -39,14 +41,15 @@ class ClassMeasures(NamedTuple):
         return values[index] if values else None
 
 
-def measures_of(correct: Sequence[int], true: Sequence[int], predicted: Sequence[int], auc: Values) -> ClassMeasures:
-    """Return the measures, given for each class its correct predictions, its examples and all its predictions."""
-    rows = [
-        (hits / max(guesses, 1), hits / examples, 2 * hits / (examples + guesses)) if examples else (None, None, None)
-        for hits, examples, guesses in zip(correct, true, predicted, strict=True)
-    ]
-    precision, recall, f1 = zip(*rows, strict=True)
-    return ClassMeasures(precision, recall, f1, auc)
+def measures_of(counts: Counts, auc: Values) -> ClassMeasures:
+    """Return the measures of each class."""
+    rows = list(zip(*counts, strict=True))
+    counted = {
+        key: tuple(formula(correct, true, predicted) if true else None for correct, true, predicted in rows)
+        for key, measure in MEASURES.items()
+        if (formula := measure.class_formula)
+    }
+    return ClassMeasures(**counted, auc=auc)
 
 
 def aucs(

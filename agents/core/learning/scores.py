@@ -21,6 +21,7 @@ from pydantic import BeforeValidator, Field, PlainSerializer
 from fedbus.agents.core.learning.class_measures import ClassMeasures, aucs, measures_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.measures import MEASURES, Counts
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, Halves, Score
 from fedbus.bus.schemas.values import Frozen, Ref, optional
 
@@ -155,10 +156,15 @@ class ClassScores(Frozen):
         return list(map(sum, self.confusion))
 
     @property
-    def measures(self) -> ClassMeasures:
-        """Precision, recall, F1 and AUC of each class."""
+    def counts(self) -> Counts:
+        """The diagonal of the confusion matrix, and the sums of its rows and of its columns."""
         correct = [row[at] for at, row in enumerate(self.confusion)]
-        return measures_of(correct, self.examples, list(map(sum, zip(*self.confusion, strict=True))), self.auc)
+        return Counts(correct, self.examples, list(map(sum, zip(*self.confusion, strict=True))))
+
+    @property
+    def measures(self) -> ClassMeasures:
+        """The measures of each class."""
+        return measures_of(self.counts, self.auc)
 
 
 class EvaluationDetails(Frozen):
@@ -219,9 +225,8 @@ class ModelScores:
         """The accuracy, the loss and the means over the classes. For a quantity, R² replaces the accuracy."""
         if self.fit is not None:
             return self.fit.score(self.loss)
-        correct = sum(row[at] for at, row in enumerate(self.by_class.confusion))
-        means = self.by_class.measures.means()
-        return Score(accuracy=correct / self.examples, loss=self.loss, backdoor=self.backdoor, **means)
+        counts = self.by_class.counts
+        return _classifier_score(counts, measures_of(counts, self.by_class.auc), self.loss, self.backdoor)
 
     def for_criterion(self, criterion: Criterion, classes: Sequence[str]) -> tuple[Score, Halves | None]:
         """Return the scores on all examples and on the halves, with the value for the criterion's class if it has one.
@@ -267,13 +272,16 @@ def _scores(
     measures, both = [], []
     for half, auc in zip(halves, auc_of_parts, strict=True):
         true, guessed = labels[half], predicted[half]
-        correct, *counts = (
-            np.bincount(of, minlength=classes).tolist() for of in (true[true == guessed], true, guessed)
-        )
-        measures.append(measures_of(correct, counts[0], counts[1], auc))
-        both.append(Score(accuracy=sum(correct) / len(half), loss=_mean_loss(own_losses[half]), **measures[-1].means()))
+        counts = Counts(*(np.bincount(of, minlength=classes).tolist() for of in (true[true == guessed], true, guessed)))
+        measures.append(measures_of(counts, auc))
+        both.append(_classifier_score(counts, measures[-1], _mean_loss(own_losses[half])))
     whole = replace(whole, halves=Halves(selection=both[0], report=both[1]), measures_of_halves=tuple(measures))
     return replace(whole, report_half=measures[1]) if classes <= MAX_DENSE_CLASSES else whole
+
+
+def _classifier_score(counts: Counts, by_class: ClassMeasures, loss: float, backdoor: float | None = None) -> Score:
+    counted = {key: measure.formula(counts) for key, measure in MEASURES.items() if measure.formula}
+    return Score(loss=loss, backdoor=backdoor, **counted, **by_class.means())
 
 
 def scores_of_counts(

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.artifacts.task_type_names import REGRESSION
 
 _HALF = "on the selection half of the held-out examples"
 
@@ -84,5 +84,4 @@ class StopRule:
 
     @property
     def _name(self) -> str:
-        name = self.config.criterion.name
-        return "R²" if self.config.kind == REGRESSION and name == "accuracy" else name
+        return self.config.criterion.metric(traits_of(self.config.kind).metric).name

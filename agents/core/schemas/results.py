@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import FailFast, Field
 
+from fedbus.agents.core.schemas.measures import ModelFigures
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen, Name, Ref, ShortText, optional
 
 LARGEST_LOSS = 1e4
@@ -20,7 +21,6 @@ Count = Annotated[int, Field(ge=0, le=LARGEST_COUNT)]
 Prediction = Annotated[int, Field(ge=-LARGEST_COUNT, le=LARGEST_COUNT)]
 Seconds = Annotated[float, Field(ge=0, le=LONGEST_S)]
 Loss = Annotated[float, Field(ge=-LARGEST_FLOAT, le=LARGEST_FLOAT)]
-_OVER_CLASSES = ": unweighted mean over the classes with examples. Null for a quantity, and from earlier versions"
 
 
 class UpdateMetrics(Frozen):
@@ -67,7 +67,7 @@ class UploadTimings(Frozen):
         return hash(None)
 
 
-class Score(Frozen):
+class Score(ModelFigures):
     """Quality of a model on the held-out examples."""
 
     accuracy: float = Field(
@@ -78,25 +78,8 @@ class Score(Frozen):
         description="mean cross-entropy, nats; for a quantity the mean squared error in standard deviations of the "
         "quantity",
     )
-    mean_absolute_error: float | None = optional(
-        None, "only if the label is a quantity: mean absolute error in its unit", ge=0
-    )
-    backdoor: float | None = optional(
-        None,
-        "only in runs with a backdoor: fraction of the held-out images of other classes that the model "
-        "takes for the target class if they have the patch",
-        ge=0,
-        le=1,
-    )
     negative_r2: float | None = optional(
         None, "only if R² is negative: its value. Earlier versions did not record it", lt=0
-    )
-    precision: float | None = optional(None, f"precision{_OVER_CLASSES}", ge=0, le=1)
-    recall: float | None = optional(None, f"recall{_OVER_CLASSES}", ge=0, le=1)
-    f1: float | None = optional(None, f"F1{_OVER_CLASSES}", ge=0, le=1)
-    auc: float | None = optional(None, f"area under the ROC curve, one against the rest{_OVER_CLASSES}", ge=0, le=1)
-    of_class: float | None = optional(
-        None, "only if best_by names a class that has examples: the value of that measure for it", ge=0, le=1
     )
 
     @property

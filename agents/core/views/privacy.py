@@ -11,7 +11,9 @@ from collections.abc import Iterator
 from pydantic import Field
 
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON, Terms, terms_of
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.values import Frozen
 
@@ -59,7 +61,7 @@ class Privacy(Frozen):
 
 def privacy_of(view: RunView) -> Privacy | None:
     """Return the privacy of a run so far, or None for a plain run."""
-    if (started := view.started) is None or not view.is_protected:
+    if (started := view.started) is None or not view.has.budget:
         return None
     terms, rounds = terms_of(started.config), [round_ for _, round_ in sorted(view.rounds.items())]
     spent = [round_.privacy.epsilon for round_ in rounds if round_.privacy]
@@ -75,6 +77,21 @@ def privacy_of(view: RunView) -> Privacy | None:
         helpers={name: view.helper_keys.get(name) for name in terms.helpers},
         is_simulated=started.simulated is not None,
         notes=tuple(_notes(view, terms)),
+    )
+
+
+def model_privacy_in_words(started: RunStarted) -> str:
+    """Return what a protected run promises about its models, or an empty text for a plain run."""
+    if not contents_of(started).budget:
+        return ""
+    if started.simulated is not None:
+        return "The run had simulated noise, which protects nothing."
+    if (terms := terms_of(started.config)).epsilon is None:
+        return "The run had masked updates, but no noise. The model has no differential privacy."
+    return (
+        f"The run had masked updates with noise. For each user, its rounds have at most ε = {terms.epsilon:g} at "
+        f"δ = {terms.delta:g}, compared with updates of zeros. That covers neither the model that it started from nor "
+        "the held-out examples."
     )
 
 

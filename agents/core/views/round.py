@@ -33,6 +33,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import UpdateMetrics, UploadTimings
+from fedbus.agents.core.views.contents import RunContents
 from fedbus.bus.schemas.envelope import Stored
 
 TaskState = Literal["assigned", "working", "submitted", "accepted", "rejected", "stale"]
@@ -99,6 +100,7 @@ class RoundView:
 
     Attributes:
         rules: the plan, the deadline and the end of the round, and which updates count.
+        has: what the run has.
         tasks: the tasks by user, in the order of their assignment.
         counts: the number of tasks in each state.
         submitted: the number of updates in the stream.
@@ -110,13 +112,12 @@ class RoundView:
         mismatched_images, trained_images, compared_images: sums over the updates that count.
         agreeing_images: those of ``compared_images`` whose prediction is their label.
         hostile: the hostile users of the run.
-        has_predictions: false in a simulation that does not predict the users' examples.
         checked_at, summed_at: when each helper of a protected run checked the seals, and sent its sum of masks.
     """
 
     rules: RoundState
+    has: RunContents
     hostile: frozenset[str] = frozenset()
-    has_predictions: bool = True
     started_at: datetime | None = None
     planned_at: datetime | None = None
     extended_at: list[datetime] = field(default_factory=list)
@@ -179,11 +180,6 @@ class RoundView:
             # Simulations with the user's own data have no events about single users.
             return self.rules.closed.accepted
         return sum(self.counts[state] for state in _COUNTING)
-
-    @property
-    def is_masked(self) -> bool:
-        """Whether the updates are masked, and so have no metrics."""
-        return self.rules.answers is not None
 
     @property
     def awaited_helpers(self) -> tuple[str, ...]:
@@ -284,14 +280,14 @@ class RoundView:
         task.client, task.sequence, task.submitted_at = data.client, stored.sequence, stored.time
         _copy_metrics(task, data.metrics)
         task.norm, task.times, task.staleness = data.norm, data.times, self.number - data.round
-        is_comparable = self.has_predictions and not (
-            self.is_masked or data.metrics.own_examples or task.staleness or data.user in self.hostile
+        is_comparable = self.has.user_predictions and not (
+            data.metrics.own_examples or task.staleness or data.user in self.hostile
         )
         task.compared_images = data.metrics.examples if is_comparable else 0
         if rejection is None:
             since_last = seconds_between(self.counted_at or self.planned_at, stored.time) or 0.0
             # Without the client's times, a long task cannot be told from a pause.
-            if not self.is_masked and (idle := since_last - task.predict_s - task.train_s) >= SHORTEST_PAUSE_S:
+            if self.has.user_figures and (idle := since_last - task.predict_s - task.train_s) >= SHORTEST_PAUSE_S:
                 self.paused_s += idle
             self.counted_at = stored.time
             self._move(task, "submitted")

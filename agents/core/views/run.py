@@ -33,7 +33,6 @@ from fedbus.agents.core.views.classes import ClassResults
 from fedbus.agents.core.views.cost import RunCost
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.status import RunPhase
-from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
@@ -137,15 +136,14 @@ class RunView(RunPhase):
         return self.started.config.criterion if self.started else Criterion()
 
     @property
-    def has_predictions(self) -> bool:
-        """Whether the users' examples are predicted before the training. A simulation can skip that."""
-        return self.started is None or self.started.simulated is None or self.started.simulated.has_predictions
+    def unlabelled_users(self) -> int:
+        """The number of users for whose labels the run waits."""
+        return self.users - len(self.labelled) if self.has.labels else 0
 
     @property
     def absent_helpers(self) -> tuple[str, ...]:
         """The helpers that have not joined. A protected run plans no round without them."""
-        protection = self.started.config.protection if self.started else None
-        return tuple(name for name in protection.helpers if name not in self.helper_keys) if protection else ()
+        return tuple(name for name in self.has.helpers if name not in self.helper_keys)
 
     @property
     def evaluations(self) -> dict[int, ModelEvaluated]:
@@ -200,7 +198,7 @@ class RunView(RunPhase):
         Clients measure a model before they train it, so its accuracy is known once the next round has closed. The last
         model of a run has none, and neither has any model of a protected run.
         """
-        if self.started is None or self.started.config.kind == REGRESSION:
+        if not self.has.classes:
             return {}
         rounds = ((number - 1, round_.base_agreement) for number, round_ in sorted(self.rounds.items()))
         return {number: agreement for number, agreement in rounds if agreement is not None}
@@ -236,7 +234,7 @@ class RunView(RunPhase):
 
     def note_details(self, number: int, details: EvaluationDetails) -> None:
         """Keep the results by class of a round's model and of the base model. A quantity has no classes."""
-        if self.started is not None and self.started.config.kind != REGRESSION:
+        if self.started is not None and self.has.classes:
             if 0 not in self.by_class:
                 self.by_class[0] = ClassResults.of(details.classes, details.base)
             self.by_class[number] = ClassResults.of(self.by_class[0].names, details.updated)
@@ -323,5 +321,5 @@ class RunView(RunPhase):
     def _round(self, number: int) -> RoundView:
         assert self.started is not None
         if number not in self.rounds:
-            self.rounds[number] = RoundView(round_state(self.started, number), self._hostile, self.has_predictions)
+            self.rounds[number] = RoundView(round_state(self.started, number), self.has, self._hostile)
         return self.rounds[number]

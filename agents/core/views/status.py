@@ -16,6 +16,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with, rounds_in
+from fedbus.agents.core.views.contents import BEFORE_START, RunContents, contents_of
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.schemas.envelope import Stored
 
@@ -31,12 +32,12 @@ class RunPhase:
     Attributes:
         started_at: time of ``run.started``; None before it.
         users: the number of users, or 0 before the run starts.
-        is_protected: whether clients mask their updates.
+        has: what the run has, such as classes or a privacy budget.
     """
 
     started_at: datetime | None = None
     users: int = 0
-    is_protected: bool = False
+    has: RunContents = BEFORE_START
     finished: RunFinished | None = None
     _is_requested: bool = field(default=False, repr=False)
     _labelled: set[str] | None = field(default_factory=set, repr=False)
@@ -46,8 +47,7 @@ class RunPhase:
         """Apply an event of the run. Repeated events have no effect."""
         match data := stored.event.data:
             case RunStarted() if self.started_at is None:
-                self.started_at, self.users = stored.time, data.users
-                self.is_protected = data.config.protection is not None
+                self.started_at, self.users, self.has = stored.time, data.users, contents_of(data)
             case RunFinished():
                 self.finished, self._labelled = self.finished or data, None
             case RoundPlanned():
@@ -62,7 +62,7 @@ class RunPhase:
         """The status. It is ``waiting`` before ``run.started``, and from the last labels to ``round.started``."""
         if self.finished is not None:
             return self.finished.status
-        if self._labelled is not None and len(self._labelled) < self.users:
+        if self.has.labels and self._labelled is not None and len(self._labelled) < self.users:
             return "labelling"
         return "running" if self._is_requested else "waiting"
 
@@ -101,6 +101,11 @@ class RunSummary(RunPhase):
                     self.evaluated = data.round
                     self.base, self.score = (it.reported if self.has_stop_rule else it.score for it in rounds_in(data))
         self._follow(stored)
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether the run has a privacy budget."""
+        return self.has.budget
 
     @property
     def best(self) -> ScoredRound | None:

@@ -92,7 +92,7 @@ def task_steps(view: RoundView, task: TaskView) -> Iterator[TimedStep]:
     if task.submitted_at is None:
         return
     submitted = max(assigned, _after(view, task.submitted_at))
-    if view.is_masked:
+    if not view.has.user_figures:
         yield TimedStep("masked", assigned, submitted)
         return
     leased, upload, complete = assigned, submitted, submitted

@@ -36,7 +36,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
-from fedbus.artifacts.task_type_names import REGRESSION
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Frozen, optional
@@ -137,11 +137,11 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
                 pass
     if started is None:
         raise NoUserResultsError("the events do not include the run's start")
-    if started.config.kind == REGRESSION:
+    if not (has := contents_of(started)).classes:
         raise NoUserResultsError("the model estimates a quantity, and the accuracy for each user needs classes")
     hostile = labels.keys() & set(started.attackers)
     honest = {user: labels[user] for user in sorted(labels) if user not in hostile}
-    if not honest:
+    if not (has.labels and honest):
         raise NoUserResultsError("the run has no labels of single users")
     return LabelledUsers(started, honest, len(hostile))
 

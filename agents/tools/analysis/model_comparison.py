@@ -50,7 +50,7 @@ class ModelResult(Frozen):
     measures: dict[str, tuple[float | None, ...]] = Field(default_factory=dict)
 
 
-class Comparison(Frozen):
+class ModelComparison(Frozen):
     """Comparison of two models on the same examples. ``images`` and the last five fields are numbers of examples."""
 
     classes: tuple[str, ...]
@@ -64,7 +64,7 @@ class Comparison(Frozen):
     same_prediction: int
 
 
-def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> Comparison:
+def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> ModelComparison:
     """Compare two models on the labelled examples of ``data``.
 
     Args:
@@ -99,7 +99,7 @@ def compare(
     outputs: tuple[NDArray[np.float32], NDArray[np.float32]],
     labels: NDArray[np.int64],
     classes: Sequence[str],
-) -> Comparison:
+) -> ModelComparison:
     """Compare two models by their outputs [n, ...] for n >= 1 examples with class indices `labels` [n]."""
     first, second = (task_type.predictions(output) for output in outputs)
     a, b = first == labels, second == labels
@@ -113,7 +113,7 @@ def compare(
         )
         for name, score in zip(names, scores, strict=True)
     ]
-    return Comparison(
+    return ModelComparison(
         classes=result_classes(tuple(classes), scores[0]),
         images=len(labels),
         a=results[0],
@@ -242,13 +242,13 @@ def check_comparison_outputs(out: Path) -> None:
         check_output(out / "comparison.svg", NOTHING)
 
 
-def write_comparison(result: Comparison, out: Path) -> None:
+def write_comparison(result: ModelComparison, out: Path) -> None:
     """Write ``comparison.json`` and ``comparison.svg`` (both confusion matrices) into ``out``."""
     out.mkdir(parents=True, exist_ok=True)
     confusion = Confusion(base=result.a.by_class.confusion, final=result.b.by_class.confusion)
     names = Path(result.a.name).name, Path(result.b.name).name
     # The classes of a model that estimates a quantity are ranges of it.
-    is_classifier = result.a.score.mean_absolute_error is None
+    is_classifier = bool(result.a.measures)
     labels = ("true class", "predicted class") if is_classifier else ("true value", "estimate")
     svg = confusion_matrices(confusion, result.classes, names, labels)
     (out / "comparison.json").write_text(result.model_dump_json(indent=2) + "\n", encoding="utf-8")

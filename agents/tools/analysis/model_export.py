@@ -13,14 +13,15 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
-from fedbus.agents.core.views.metric import criterion_text, error_text, means_text, metric_by, metric_of
+from fedbus.agents.core.views.metric import criterion_text, means_text, metric_of
+from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.exported.inference import inference_model
@@ -166,24 +167,9 @@ async def fetched_model(
             result=scored.reported if scored and started.config.has_stop_rule else None,
             best=candidates.best,
             warning=candidates.warning(number),
-            privacy=_privacy_in_words(started),
+            privacy=model_privacy_in_words(started),
             labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
         )
-
-
-def _privacy_in_words(started: RunStarted) -> str:
-    """Return what a protected run promises about its models, or an empty text for a plain run."""
-    if started.config.protection is None:
-        return ""
-    if started.simulated is not None:
-        return "The run had simulated noise, which protects nothing."
-    if (terms := terms_of(started.config)).epsilon is None:
-        return "The run had masked updates, but no noise. The model has no differential privacy."
-    return (
-        f"The run had masked updates with noise. For each user, its rounds have at most ε = {terms.epsilon:g} at "
-        f"δ = {terms.delta:g}, compared with updates of zeros. That covers neither the model that it started from nor "
-        "the held-out examples."
-    )
 
 
 def _files_in(artifacts: Iterable[Path]) -> dict[str, Path]:
@@ -254,12 +240,12 @@ def score_in_words(model: RunModel) -> str:
     if model.score is None or model.best is None:
         return ""
     metric, criterion = metric_of(model.manifest.kind), model.best.criterion
-    name = metric_by(criterion, metric).name
+    name = criterion.metric(metric).name
 
     def quality(of: Score) -> str:
         return f"{f'an {name} of ' * (criterion == Criterion())}{criterion_text(criterion, of)}"
 
-    error = error_text(model.score.mean_absolute_error)
+    error = MEAN_ERROR.text(model.score.mean_absolute_error)
     in_unit = f"mean absolute error {error} in the unit of the label, " if error else ""
     heading = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(model.score.value)}"
     score = f"{heading}, {in_unit}loss {model.score.loss:.3f}."

@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_engine
 from fedbus.agents.tools.analysis.replay import HeldOut, find_object
@@ -31,7 +32,7 @@ def recorded_held_out(recording: Recording) -> Iterator[HeldOut | None]:
         FedbusError: see ``opened_held_out``.
     """
     started = first_start(recording.events)
-    if started is None or recording.include != "all":
+    if started is None or recording.include != "all" or not contents_of(started).held_out:
         yield None
         return
     with opened_held_out(started, recording.objects) as held_out:

@@ -1,40 +1,56 @@
-"""Convert a run into tables of its rounds, tasks, clients, classes and users' results: rows, data frames or CSV."""
+"""Convert a run into tables of its rounds, tasks, clients, classes and users' results."""
 
 from __future__ import annotations
 
-import csv
-import importlib.util
-import io
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
+from operator import attrgetter, itemgetter
 from types import NoneType
 from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.agents.core.views.metric import ACCURACY, metric_of
+from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, ModelFigures
 from fedbus.agents.core.views.round import TaskView
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.tools.analysis.report import build_report
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.agents.tools.analysis.report.build import RoundReport
+from fedbus.agents.tools.analysis.result_table import ResultTable as ResultTable
+from fedbus.agents.tools.analysis.result_table import as_csv as as_csv
+from fedbus.agents.tools.analysis.result_table import as_frame as as_frame
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.installation import PackageMissingError, install_command, package
 
 TableName = Literal["rounds", "users", "clients", "classes", "user_results"]
 TABLES: tuple[TableName, ...] = ("rounds", "users", "clients", "classes")
 """The tables that follow from the view of a run. ``classes`` has the rounds whose details the view has noted."""
-_FORMULA = ("=", "+", "-", "@", "\t", "\r")
-"""First characters of texts that a spreadsheet would read as a formula."""
-_PROTECTED_ONLY = {
+_BUDGET_COLUMNS = {
     "epsilon": "epsilon",
     "clip_norm": "clip_norm",
     "noisy_unclipped": "unclipped",
     "noisy_accuracy": "accuracy",
     "noisy_loss": "loss",
 }
-"""The columns that only protected runs have, each with its field in ``RoundPrivacy``."""
-_PLAIN_ONLY = ("images", "mismatched_images", "trained_images", "predict_s", "train_s", "own_accuracy_before")
-"""The columns with the metrics of updates, which masked updates do not have."""
+"""The columns of runs with a privacy budget, each with its field in ``RoundPrivacy``."""
+_NEEDED_BY = {
+    "user_figures": ("images", "mismatched_images", "trained_images", "predict_s", "train_s", "own_accuracy_before"),
+    "classes": ("own_accuracy_before", "noisy_accuracy"),
+    "budget": tuple(_BUDGET_COLUMNS),
+}
+"""For fields of ``RunContents``, the columns that a run lacks without them. Measures declare what they need."""
+_ROUND_COLUMNS: dict[str, type] = {
+    "round": int,
+    **{key: float for key, measure in MEASURES.items() if measure.needs is None},
+    **dict.fromkeys(("mismatched_images", "trained_images"), int),
+    **dict.fromkeys(("updates_accepted", "updates_missing", "updates_rejected"), int),
+    **dict.fromkeys(("seconds", "evaluation_seconds"), float),
+    **dict.fromkeys(("model_sha256", "failed"), str),
+    **{key: float for key, measure in MEASURES.items() if not measure.is_criterion},
+    **dict.fromkeys(("own_accuracy_before", *_BUDGET_COLUMNS, *ModelFigures.model_fields), float),
+    **dict.fromkeys(("megabytes_up", "megabytes_down"), float),
+}
+"""The columns of ``rounds``. ``RoundReport`` describes most of them. A name that is repeated keeps its first place.
+
+``own_accuracy_before`` is the accuracy of the model that the round starts from, on the users' own labelled examples."""
 
 
 class TableUnknownError(FedbusError):
@@ -44,65 +60,6 @@ class TableUnknownError(FedbusError):
     """
 
     code = "table_unknown"
-
-
-class RoundRow(NamedTuple):
-    """One round. Round 0 is the base model. ``failed`` is the reason if the round ended without a model.
-
-    ``mismatched_images`` counts examples whose label differs from the prediction of the model that the round starts
-    from. ``trained_images`` counts an example once for each epoch and augmented copy. Both are sums over the accepted
-    updates. ``own_accuracy_before`` is that model's accuracy on the users' own labelled examples.
-
-    In runs that estimate a quantity, ``accuracy`` is R². Only these runs have a ``mean_absolute_error``. Only runs
-    with a backdoor have ``backdoor``, the fraction of images with its patch that the model takes for the target class.
-
-    Protected runs have no numbers of examples. They have ``epsilon`` so far, if they add noise, and the round's
-    ``clip_norm``. The fields ``noisy_…`` are noisy means over the users, if their noise is small: the fraction of the
-    updates within ``clip_norm``, the accuracy on own examples before training, and the last loss of the training.
-
-    ``precision``, ``recall``, ``f1`` and ``auc`` are unweighted means over the classes. ``of_class`` is the value of a
-    criterion that names a class. The megabytes are those of all users together, as ``views/cost.py`` counts them.
-    """
-
-    round: int
-    accuracy: float | None
-    loss: float | None
-    mismatched_images: int | None
-    trained_images: int | None
-    updates_accepted: int
-    updates_missing: int
-    updates_rejected: int
-    seconds: float | None
-    evaluation_seconds: float | None
-    model_sha256: str | None
-    failed: str | None
-    mean_absolute_error: float | None = None
-    backdoor: float | None = None
-    own_accuracy_before: float | None = None
-    epsilon: float | None = None
-    clip_norm: float | None = None
-    noisy_unclipped: float | None = None
-    noisy_accuracy: float | None = None
-    noisy_loss: float | None = None
-    precision: float | None = None
-    recall: float | None = None
-    f1: float | None = None
-    auc: float | None = None
-    of_class: float | None = None
-    megabytes_up: float | None = None
-    megabytes_down: float | None = None
-
-
-class ClassRow(NamedTuple):
-    """The results of one round's model for one class, on all its held-out examples. Round 0 is the base model."""
-
-    round: int
-    name: str
-    examples: int
-    precision: float | None
-    recall: float | None
-    f1: float | None
-    auc: float | None
 
 
 class UserRow(NamedTuple):
@@ -144,44 +101,50 @@ class ClientRow(NamedTuple):
     last_at: datetime | None
 
 
-class ResultTable(NamedTuple):
-    """Rows, and the Python type of each column. Any value may be ``None``."""
-
-    columns: dict[str, type]
-    rows: Sequence[tuple[Any, ...]]
-
-
-def round_rows(view: RunView) -> list[RoundRow]:
+def round_rows(view: RunView) -> list[RoundReport]:
     """Return a row for the base model if it was evaluated, and a row for each round so far.
 
     Raises:
         NoSuchRunError: the run has not started.
     """
-    own, report, rows = view.own_accuracy, build_report(view, None), []
-    for row in report.rounds:
-        values = {name: value for name, value in row if name in RoundRow._fields}
-        if row.privacy is not None:
-            values |= {name: getattr(row.privacy, field) for name, field in _PROTECTED_ONLY.items()}
-        if row.mean_absolute_error is not None or not view.has_predictions:
-            # Such a run has no right predictions to count.
-            values["noisy_accuracy"] = None
-        rows.append(RoundRow(**values, own_accuracy_before=own.get(row.round - 1)))
-    if (base := report.base) is None or view.started is None:
-        return rows
-    model, mismatched = view.started.base_model.sha256, 0 if view.has_predictions else None
-    scores = base.model_dump(exclude={"accuracy", "loss", "negative_r2"}) | {"megabytes_up": 0.0, "megabytes_down": 0.0}
-    return [RoundRow(0, base.value, base.loss, mismatched, 0, 0, 0, 0, None, None, model, None, **scores), *rows]
+    report = build_report(view, None)
+    if report.base is None or view.started is None:
+        return list(report.rounds)
+    base = RoundReport(
+        round=0,
+        **report.base.figures(),
+        mismatched_images=0 if view.has.predictions else None,
+        megabytes_up=0,
+        megabytes_down=0,
+        model_sha256=view.started.base_model.sha256,
+    )
+    return [base, *report.rounds]
 
 
-def class_rows(view: RunView, rounds: Iterable[int]) -> list[ClassRow]:
+def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
+    """Return the table of these rounds. For a quantity, the column ``accuracy`` is called ``r2``."""
+
+    def values(row: RoundReport) -> dict[str, Any]:
+        spent = {name: getattr(row.privacy, field, None) for name, field in _BUDGET_COLUMNS.items()}
+        if not view.has.predictions:
+            spent["noisy_accuracy"] = None
+        return vars(row) | spent | {"own_accuracy_before": view.rounds[row.round].base_agreement if row.round else None}
+
+    columns = _columns_of(view, _ROUND_COLUMNS)
+    named = {view.has.metric.key if name == ACCURACY.key else name: kind for name, kind in columns.items()}
+    return ResultTable(named, list(map(itemgetter(*columns), map(values, rounds))))
+
+
+def classes_table(view: RunView, rounds: Iterable[int]) -> ResultTable:
     """Return a row for each of these rounds whose details the view has noted, and each class with held-out examples."""
-    return [
-        ClassRow(number, name, examples, **results.values(at))
+    rows = [
+        (number, name, examples, *(results.measures.of(key, at) for key in CLASS_MEASURES))
         for number in rounds
         if (results := view.by_class.get(number)) is not None
         for at, (name, examples) in enumerate(zip(results.names, results.examples, strict=True))
         if examples
     ]
+    return ResultTable({"round": int, "name": str, "examples": int, **dict.fromkeys(CLASS_MEASURES, float)}, rows)
 
 
 def user_rows(view: RunView) -> list[UserRow]:
@@ -189,7 +152,7 @@ def user_rows(view: RunView) -> list[UserRow]:
 
     def row(number: int, task: TaskView) -> UserRow:
         full = UserRow(number, **{name: getattr(task, name) for name in UserRow._fields[1:]})
-        return full if view.has_predictions else full._replace(images=task.assigned_images, mismatched_images=None)
+        return full if view.has.predictions else full._replace(images=task.assigned_images, mismatched_images=None)
 
     return [
         row(number, task) for number, round_view in sorted(view.rounds.items()) for task in round_view.tasks.values()
@@ -236,22 +199,19 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
 
     ``results`` computes the results for each user, which do not follow from the view.
 
-    In ``rounds``, runs that estimate a quantity have the columns ``r2`` and ``mean_absolute_error`` instead of
-    ``accuracy``. The tables of a protected run have no columns with the metrics of single updates.
-
     Raises:
         TableUnknownError: there is no table of this name.
         NoUserResultsError: the results for each user cannot be computed.
     """
     match name:
         case "rounds":
-            return _rounds_table(view)
+            return rounds_table(view, round_rows(view))
         case "users":
             return _table(view, UserRow, user_rows(view))
         case "clients":
             return _table(view, ClientRow, client_rows(view))
         case "classes":
-            return _table(view, ClassRow, class_rows(view, sorted(view.by_class)))
+            return classes_table(view, sorted(view.by_class))
         case "user_results":
             if results is None:
                 raise NoUserResultsError(
@@ -262,88 +222,21 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
     raise TableUnknownError(f"unknown table {name!r}", hint=f"choose from {', '.join(get_args(TableName))}")
 
 
-def _rounds_table(view: RunView) -> ResultTable:
-    metric = metric_of(view.started.config.kind if view.started else DEFAULT_KIND)
-    attack = view.started.config.attack if view.started else None
-    unused = (
-        {"mean_absolute_error"} if metric is ACCURACY else {"own_accuracy_before", "noisy_accuracy", *CLASS_MEASURES}
-    )
+def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:
+    """Return those of the columns that this run has."""
+    lacking = {name for need, names in _NEEDED_BY.items() if not getattr(view.has, need) for name in names}
+    lacking |= {key for key, measure in MEASURES.items() if measure.needs and not getattr(view.has, measure.needs)}
     if not view.criterion.class_name:
-        unused.add("of_class")
-    if attack is None or attack.kind != "backdoor":
-        unused.add("backdoor")
-    columns, rows = _table(view, RoundRow, round_rows(view), unused)
-    return ResultTable({metric.key if name == "accuracy" else name: kind for name, kind in columns.items()}, rows)
+        lacking.add("of_class")
+    return {name: kind for name, kind in columns.items() if name not in lacking}
 
 
-def _table(
-    view: RunView, row: type[tuple[Any, ...]], rows: Sequence[tuple[Any, ...]], unused: Iterable[str] = ()
-) -> ResultTable:
-    """Return the rows without the unused columns, and without those that this run cannot have."""
-    unused = {*unused, *(_PLAIN_ONLY if view.is_protected else _PROTECTED_ONLY)}
-    columns = _columns(row)
-    if unused.isdisjoint(columns):
-        return ResultTable(columns, rows)
-    shown = {name: kind for name, kind in columns.items() if name not in unused}
-    return ResultTable(shown, [tuple(getattr(each, name) for name in shown) for each in rows])
+def _table(view: RunView, row: type[tuple[Any, ...]], rows: Sequence[tuple[Any, ...]]) -> ResultTable:
+    columns = _columns_of(view, _field_types(row))
+    return ResultTable(columns, list(map(attrgetter(*columns), rows)))
 
 
-def as_frame(table: ResultTable) -> Any:
-    """Return the table as a data frame of pandas, or of polars if pandas is not installed.
-
-    Raises:
-        PackageMissingError: neither of them is installed.
-    """
-    for library, convert in (("pandas", as_pandas), ("polars", as_polars)):
-        if importlib.util.find_spec(library) is not None:
-            return convert(table)
-    raise PackageMissingError("tables need pandas or polars", hint=install_command("pandas"))
-
-
-def as_pandas(table: ResultTable) -> Any:
-    """Return the table as a ``pandas.DataFrame``."""
-    pandas = package("pandas", "pandas")
-    types = {float: "float64", int: "int64", datetime: "datetime64[us, UTC]"}
-    columns = zip(*table.rows, strict=True) if table.rows else [()] * len(table.columns)
-    return pandas.DataFrame(
-        {
-            # Only the type with a capital letter can hold missing integers.
-            name: pandas.Series(list(values), dtype="Int64" if kind is int and None in values else types.get(kind))
-            for (name, kind), values in zip(table.columns.items(), columns, strict=True)
-        }
-    )
-
-
-def as_polars(table: ResultTable) -> Any:
-    """Return the table as a ``polars.DataFrame``."""
-    polars = package("polars", "fedbus[parquet]")
-    schema = {name: polars.Datetime("us", "UTC") if kind is datetime else kind for name, kind in table.columns.items()}
-    return polars.DataFrame(table.rows, schema=schema, orient="row")
-
-
-def as_csv(table: ResultTable) -> str:
-    """Return the table as CSV with a header. Missing values are empty, and times are UTC in ISO 8601.
-
-    An apostrophe precedes texts that a spreadsheet would read as a formula.
-    """
-    text = io.StringIO(newline="")
-    writer = csv.writer(text, lineterminator="\n")
-    writer.writerows(map(_csv_cell, row) for row in (table.columns, *table.rows))
-    return text.getvalue()
-
-
-def _csv_cell(cell: Any) -> Any:
-    if isinstance(cell, datetime):
-        return cell.isoformat()
-    if isinstance(cell, str) and cell.startswith(_FORMULA):
-        try:
-            float(cell)
-        except ValueError:
-            return f"'{cell}"
-    return cell
-
-
-def _columns(row: type[tuple[Any, ...]]) -> dict[str, type]:
+def _field_types(row: type[tuple[Any, ...]]) -> dict[str, type]:
     """Return the type of each field, without ``None`` for optional ones."""
     hints = get_type_hints(row)
     return {

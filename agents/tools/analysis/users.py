@@ -28,6 +28,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import (
     LabelledUsers,
@@ -81,7 +82,7 @@ async def measure_users(
     """
     users = labelled_users(events)
     config = users.started.config
-    if alone and config.protection is not None:
+    if alone and not contents_of(users.started).user_figures:
         raise NoUserResultsError(
             "a protected run hides on which examples its users trained, so fedbus cannot repeat their training",
             hint="omit --alone",

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.best import rounds_in
-from fedbus.agents.core.views.metric import ACCURACY
 from fedbus.agents.core.views.predictions import predicted_rounds
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report import Report
+from fedbus.agents.tools.analysis.report import RunReport
 from fedbus.agents.tools.analysis.report.text import duration
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
 
 
 def summarised_round(view: RunView) -> int | None:
@@ -21,14 +20,14 @@ def summarised_round(view: RunView) -> int | None:
     assert view.started is not None
     config, own = view.started.config, view.own_accuracy
     is_completed = view.finished is not None and view.finished.status == "completed"
-    corrects = config.kind == DEFAULT_KIND and config.steps.select == "mismatched"
+    corrects = view.has.images and config.steps.select == "mismatched"
     if not (is_completed and corrects and 0 in own) or config.has_stop_rule:
         return None
     scores = [rounds_in(evaluated)[1] for evaluated in view.evaluations.values()]
     return next((number for number in predicted_rounds(view.evaluations, scores) if number in own), None)
 
 
-def short_summary(report: Report, number: int) -> list[str]:
+def short_summary(report: RunReport, number: int) -> list[str]:
     """Return the lines with the results of the model of a round, and with the time of each step."""
     (first, *later), labels, labelling_s = report.rounds, report.labels, report.time.labelling or 0
     assert labels is not None

@@ -9,12 +9,12 @@ import typer
 from rich.table import Column, Table
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
-from fedbus.agents.core.views.metric import ACCURACY, error_text, metric_by, metric_in
+from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.cli.console import console
 
 if TYPE_CHECKING:
-    from fedbus.agents.tools.analysis.model_comparison import Comparison
+    from fedbus.agents.tools.analysis.model_comparison import ModelComparison
 
 MAX_CLASS_ROWS = 40
 """Maximum number of classes in the table. If there are more, the table shows those with the largest
@@ -71,48 +71,43 @@ def _empty_table() -> Table:
     return Table("", *(Column(heading, justify="right") for heading in ("A", "B", "change")))
 
 
-def _add_change(table: Table, criterion: Criterion, a: float | None, b: float | None) -> None:
+def _add_change(table: Table, metric: Measure, a: float | None, b: float | None) -> None:
     if a is not None and b is not None:
-        metric = metric_by(criterion)
         table.add_row(metric.name, metric.text(a), metric.text(b), metric.change(b - a))
 
 
-def rare_tables(result: Comparison) -> list[Table]:
+def rare_tables(result: ModelComparison) -> list[Table]:
     """Return a table with precision, recall, F1 and AUC of the rarest classes, if the examples have rare classes."""
     # Import them here, because they take long, and fedbus --help imports this module.
     from fedbus.agents.core.views.classes import SHOWN_RARE, rare_classes
 
     examples = result.a.by_class.examples
-    if result.a.score.mean_absolute_error is not None or not (rare := rare_classes(examples)):
+    if not result.a.measures or not (rare := rare_classes(examples)):
         return []
     table, a, b = _empty_table(), result.a.by_class.measures, result.b.by_class.measures
     for at in rare[:SHOWN_RARE]:
         table.add_row(f"examples of {result.classes[at]}", *[str(examples[at])] * 2, "")
         for measure in CLASS_MEASURES:
-            _add_change(table, Criterion(measure, result.classes[at]), a.of(measure, at), b.of(measure, at))
+            _add_change(table, Criterion(measure, result.classes[at]).metric(), a.of(measure, at), b.of(measure, at))
         table.add_section()
     table.caption = f"always predicting the largest class has an accuracy of {max(examples) / sum(examples):.1%}"
     return [table]
 
 
-def comparison_table(result: Comparison) -> Table:
+def comparison_table(result: ModelComparison) -> Table:
     """Return a table with the scores of both models, and the accuracy (recall) of up to ``MAX_CLASS_ROWS`` classes.
 
     For models that estimate a quantity, return a table with R², mean absolute error and loss.
     """
     table = _empty_table()
     a, b = result.a.score, result.b.score
-    metric = metric_in(a)
-    table.add_row(metric.name, metric.text(a.value), metric.text(b.value), metric.change(b.value - a.value))
+    _add_change(table, a.metric, a.value, b.value)
     table.add_row("loss", f"{a.loss:.4f}", f"{b.loss:.4f}", f"{b.loss - a.loss:+.4f}")
-    if a.mean_absolute_error is not None and b.mean_absolute_error is not None:
-        first, second = a.mean_absolute_error, b.mean_absolute_error
-        change = f"{'-' if second < first else '+'}{error_text(abs(second - first))}"
-        table.add_row("mean error", error_text(first), error_text(second), change)
+    for key in (key for key, measure in MEASURES.items() if measure.needs):
+        _add_change(table, Criterion(key).metric(), getattr(a, key), getattr(b, key))
+    if not result.a.measures:
         table.caption = f"{result.images} examples; the mean error is in the unit of the label"
         return table
-    for criterion in map(Criterion, CLASS_MEASURES):
-        _add_change(table, criterion, criterion.value(a), criterion.value(b))
     table.add_row("only this model right", str(result.only_a_right), str(result.only_b_right), "", end_section=True)
     rows = [
         (name, x, y)

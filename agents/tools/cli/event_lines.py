@@ -26,17 +26,11 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, choice_note, is_clearly_worse
-from fedbus.agents.core.views.metric import (
-    ACCURACY,
-    criterion_text,
-    error_text,
-    further_criterion,
-    metric_in,
-    metric_of,
-)
+from fedbus.agents.core.views.metric import criterion_text, further_criterion
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
@@ -140,7 +134,7 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
             earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
             return f"round {data.round} planned: {number_of(data.users, 'tasks')}{earlier}"
         case UpdateSubmitted() as data:
-            trained = "masked" if view.is_protected else f"{data.metrics.trained_images} {noun_of(view)} trained"
+            trained = f"{data.metrics.trained_images} {noun_of(view)} trained" if view.has.user_figures else "masked"
             return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
         case RoundClosed() as data if data.reason != "deadline":
             return f"round {data.round} closed: {number_of(data.accepted, 'updates')} accepted, {data.missing} missing"
@@ -196,7 +190,7 @@ def _rejected(data: UpdateRejected, view: RunView) -> str | None:
     if so_far <= SHOWN_REJECTIONS:
         return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}; client {data.client}"
     if so_far == SHOWN_REJECTIONS + 1:
-        metric = metric_of(task_type_of(view))
+        metric = view.has.metric
         return f"round {data.round}: more updates were rejected; the line with its {metric.name} will count them"
     return None
 
@@ -212,7 +206,7 @@ def _on_own(view: RunView, round_number: int) -> str | None:
 
 
 def _evaluated(data: ModelEvaluated, view: RunView) -> str:
-    metric, error = metric_in(data.updated), error_text(data.updated.mean_absolute_error)
+    metric = data.updated.metric
     further = f", {criterion_text(criterion, data.updated)}" if (criterion := further_of(view, data.updated)) else ""
     if data.round == 0:
         return f"base model: {metric.named(data.base.value)} on {data.images} held-out {noun_of(view)}{further}"
@@ -221,7 +215,7 @@ def _evaluated(data: ModelEvaluated, view: RunView) -> str:
     # Leave out the labelling, for which the plan of the first round waits.
     seconds = seconds_between(round_.planned_at, round_.published_at) if data.round == 1 else round_.seconds
     took = f", {seconds:.1f} s" if seconds is not None else ""
-    backdoor = "" if data.updated.backdoor is None else f"backdoor {data.updated.backdoor:.1%}, "
+    sides = "".join(f"{measure.named(value)}, " for measure, value in data.updated.side_measures().items())
     spent = "" if round_.privacy is None or round_.privacy.epsilon is None else f", ε {round_.privacy.epsilon:g}"
     negative = round_.rules.published.negative_variances if round_.rules.published else 0
     kept = (
@@ -229,7 +223,7 @@ def _evaluated(data: ModelEvaluated, view: RunView) -> str:
     )
     return (
         f"round {data.round}: {metric.named(data.updated.value)} on held-out {noun_of(view)} ({gain}){further}, "
-        f"{f'mean error {error}, ' if error else ''}{backdoor}loss {data.updated.loss:.3f}, "
+        f"{sides}loss {data.updated.loss:.3f}, "
         f"{round_.counted} of {round_.users} updates{rejected}{spent}{took}{kept}"
     )
 
@@ -247,7 +241,7 @@ def progress_line(view: RunView, now: datetime) -> str:
     run = "" if left.run is None or left.run == left.round else f"; run: {about(left.run)}"
     have = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
     each = fmean(task.predict_s + task.train_s for task in round_.tasks.values() if task.counts)
-    pace = "" if round_.is_masked else f"{each:.1f} s a user, "
+    pace = f"{each:.1f} s a user, " if view.has.user_figures else ""
     return f"{have}, {pace}{about(left.round)} to go{run}"
 
 
@@ -256,7 +250,7 @@ def waits_for(view: RunView) -> str:
     round_ = newest_round(view)
     if view.started is None:
         return "waiting for its first event"
-    if (round_ is None or round_.phase == "asked") and len(view.labelled) < view.users:
+    if (round_ is None or round_.phase == "asked") and view.unlabelled_users > 0:
         return f"labelling: {len(view.labelled)} of {number_of(view.users, 'users')}"
     if lines := awaited_helpers(view):
         return "; ".join(lines.values())
@@ -304,5 +298,5 @@ def _first_tasks(view: RunView, round_: RoundView) -> str:
     seen = f"{sum(each.images_seen for each in progress)} of {examples} {noun_of(view)} predicted"
     trained = sum(each.trained_images for each in progress)
     clients = f"{number_of(len(progress), 'clients')} {'works' if len(progress) == 1 else 'work'}"
-    counts = "" if round_.is_masked else f"; {seen}{f', {trained} trained' if trained else ''}"
+    counts = f"; {seen}{f', {trained} trained' if trained else ''}" if view.has.user_figures else ""
     return f"round {round_.number}: {clients} on the first tasks{counts}"

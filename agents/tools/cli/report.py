@@ -18,7 +18,7 @@ from fedbus.agents.core.views.user_results import NoUserResultsError, UserResult
 from fedbus.agents.runtime.photos import Photos, read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
-    Report,
+    RunReport,
     build_report,
     cost_in_words,
     lowest_users_table,
@@ -35,14 +35,14 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
     write_report,
 )
-from fedbus.agents.tools.analysis.tables import as_csv, results_table, table_of
+from fedbus.agents.tools.analysis.result_table import as_csv
+from fedbus.agents.tools.analysis.tables import results_table, table_of
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import RECORDING, RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output, write_atomically
@@ -87,7 +87,7 @@ class SavedReport:
         photos: the photos of report.html, if they were requested for a run with images.
     """
 
-    report: Report
+    report: RunReport
     view: RunView
     paths: Sequence[Path]
     why_no_users: str
@@ -141,7 +141,7 @@ async def save_report(
     result = build_report(view, details, clients=counts, users=users)
     paths, shown = [], None
     if out is not None:
-        if photos and view.started is not None and view.started.config.kind == DEFAULT_KIND:
+        if photos and view.started is not None and view.has.images:
             shown = await read_photos(bus, view.started)
         runs = [await recorded_to_view(bus, events)]
         for other in others:

@@ -19,6 +19,7 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     RunStarted,
 )
+from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.schemas.setting_list import file_names, flat
@@ -26,11 +27,9 @@ from fedbus.agents.core.views.best import REPORT_HALF
 from fedbus.agents.core.views.metric import (
     criterion_text,
     epsilon_text,
-    error_text,
     further_criterion,
     list_heading,
     means_text,
-    metric_by,
     metric_of,
 )
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
@@ -83,12 +82,13 @@ class ListedRun(RunSummary):
     @property
     def quality(self) -> str:
         """The same as text for a list of runs, such as "74.2%", or an empty string."""
-        return "" if self.accuracy is None else metric_of(self.started.config.kind).in_list(self.accuracy)
+        metric = self.has.metric
+        return "" if self.accuracy is None else (metric.text if metric.is_percentage else metric.named)(self.accuracy)
 
     @property
     def spent(self) -> str:
         """The ε so far as text for a list of runs. It is empty for a plain run, and before the first model."""
-        return epsilon_text(self.epsilon) if self.is_protected and self.models else ""
+        return epsilon_text(self.epsilon) if self.has.budget and self.models else ""
 
 
 def run_list(
@@ -144,7 +144,7 @@ def run_show(
         "models": f"{summary.models} of {number_of(config.rounds, 'rounds')}",
         **_criterion_row(config, score),
         metric.name: "not evaluated yet" if score is None else metric.text(score.value),
-        **({"mean error": error} if score and (error := error_text(score.mean_absolute_error)) else {}),
+        **({MEAN_ERROR.name: error} if score and (error := MEAN_ERROR.text(score.mean_absolute_error)) else {}),
         **({"class means": means} if score and (means := means_text(score)) else {}),
         **({"best": best} if (best := best_model(summary)) else {}),
         **({"measured on": REPORT_HALF} if score and summary.has_stop_rule else {}),
@@ -156,7 +156,7 @@ def run_show(
         "training": f"{number_of(config.training.epochs, 'epochs')}, learning rate {config.training.learning_rate:g}, "
         f"{f'{augmentations} augmented copies' if size is None else f'batch size {size}'}, {config.encoding}",
         "seed": str(config.seed),
-        **(asyncio.run(_privacy_rows(run)) if summary.is_protected else {}),
+        **(asyncio.run(_privacy_rows(run)) if summary.has.budget else {}),
         **further_settings(config),
     }
     table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
@@ -245,7 +245,7 @@ def _criterion_row(config: RunConfig, score: Score | None) -> dict[str, str]:
     """Return a row with the value of ``further_criterion``, or no row."""
     if score is None or not (further := further_criterion(config.criterion, config.kind, score.accuracy, score.recall)):
         return {}
-    return {} if (value := further.value(score)) is None else {further.name: metric_by(further).text(value)}
+    return {} if (value := further.value(score)) is None else {further.name: further.metric().text(value)}
 
 
 async def _summaries(run: str) -> list[ListedRun]:

@@ -256,7 +256,7 @@ class StallDiagnosis:
             return [self._no_client]
         left_out = self.heartbeats.count(f"{LEFT_OUT} {self.view.run}")
         if "gateway" in roles and left_out and left_out == self.heartbeats.clients():
-            return [UNABLE if self.view.is_protected else UNWILLING]
+            return [UNABLE if self.view.has.helpers else UNWILLING]
         return []
 
     def _restarting(self, role: str, logs: Path) -> str:

@@ -255,7 +255,7 @@ def bus_json(view: BusView, now: datetime) -> dict[str, Any]:
                 "rounds": run.started.config.rounds,
                 "models": run.models,
                 "accuracy": run.accuracy,
-                **({"epsilon": run.epsilon} if run.is_protected else {}),
+                **({"epsilon": run.epsilon} if run.has.budget else {}),
             }
             for run in view.open_runs()
         ],

@@ -12,9 +12,10 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.events import Progress
+from fedbus.agents.core.schemas.measures import MEASURES
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import name_of
-from fedbus.agents.core.views.metric import epsilon_text, metric_by, metric_of
+from fedbus.agents.core.views.metric import MetricColumns, epsilon_text
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
@@ -152,11 +153,11 @@ class RunPicture:
         if view.finished is not None:
             updates = number_of(sum(round_.submitted for round_ in with_updates), "updates")
             rejected = sum(round_.rejections for round_ in view.rounds.values())
-            trained = "" if view.is_protected else f", {sum(each.trained_images for each in with_updates)} {things}"
+            trained = f", {sum(each.trained_images for each in with_updates)} {things}" * view.has.user_figures
             return f"{updates}{f', {rejected} rejected' if rejected else ''}{trained}"
         round_ = with_updates[-1]
         seconds = seconds_between(round_.planned_at, round_.ended_at or self.now) or 0
-        trained = "" if view.is_protected else f", {rate(round_.trained_images, seconds, things)}"
+        trained = f", {rate(round_.trained_images, seconds, things)}" if view.has.user_figures else ""
         return f"{rate(round_.submitted, seconds, 'updates')}{trained}"
 
 
@@ -171,7 +172,7 @@ def users_by_state(view: RunView, round_: RoundView | None) -> dict[str, int]:
     """
     counts = {str(state): count for state, count in round_.counts.items()} if round_ else {}
     counts["labelled"] = max(0, len(view.labelled) - (len(round_.tasks) if round_ else 0))
-    counts["waiting"] = view.users - len(view.labelled)
+    counts["waiting"] = view.unlabelled_users
     return {state: counts[state] for state in STATES if counts.get(state)}
 
 
@@ -190,7 +191,7 @@ def _users(
 
 def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
     """Yield charts of the accuracy on own and on held-out examples and of the loss, and the best round."""
-    metric, own = metric_of(task_type_of(view)), view.own_accuracy
+    metric, own = view.has.metric, view.own_accuracy
     if own:
         newest, values = max(own), list(own.values())
         if newest and 0 in own:
@@ -229,9 +230,9 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
 def _chart_of(criterion: Criterion, scores: Sequence[Score], width: int, *, plain: bool) -> Iterator[RenderableType]:
     """Yield the chart of a measure of the classes, if the scores have it."""
     if values := [value for score in scores if (value := criterion.value(score)) is not None]:
-        start, end = map(metric_by(criterion).text, (values[0], values[-1]))
-        curve, label = sparkline(values, width, plain=plain), CLASS_MEASURES[criterion.measure]
-        which = f", {criterion.class_name or 'mean of the classes'}"
+        start, end = map(criterion.metric().text, (values[0], values[-1]))
+        curve, label = sparkline(values, width, plain=plain), MEASURES[criterion.measure].name
+        which = f", {criterion.class_name or 'mean of the classes'}" * (criterion.measure in CLASS_MEASURES)
         yield _row(label, f"{start} ", (curve, "green"), " ", (end, "bold"), which)
 
 
@@ -241,8 +242,8 @@ def _rounds(view: RunView) -> Listing:
     ``BEST`` marks the best model. A criterion other than the accuracy takes the place of the loss.
     """
     base, best, own = view.base, view.best, view.own_accuracy
-    metric = metric_of(task_type_of(view), is_protected=view.is_protected)
-    count = "ε" if view.is_protected else "trained"
+    metric, first = view.has.metric, MetricColumns(task_type_of(view), view.has.user_figures)
+    count = "ε" if view.has.budget else "trained"
     is_compared = any(round_.evaluation for round_ in view.rounds.values())
     marked = best.round if best and is_compared else None
     # Only the last two rounds can be unfinished: the next one may be requested while one is running.
@@ -253,17 +254,16 @@ def _rounds(view: RunView) -> Listing:
     second = Criterion("loss") if view.criterion == Criterion() else view.criterion
 
     def scores(number: int, score: Score) -> tuple[str, ...]:
-        value = second.value(score)
-        texts = [metric.text(score.value), "" if value is None else metric_by(second).text(value)]
+        texts = [metric.text(score.value), second.metric().text(second.value(score))]
         if number == marked:
             texts[second == view.criterion] = BEST + texts[second == view.criterion]
-        return *metric.cells(own.get(number), texts[0], score.mean_absolute_error), texts[1]
+        return *first.cells(own.get(number), texts[0], score.mean_absolute_error), texts[1]
 
     def row(round_: RoundView) -> tuple[str, ...]:
         if round_.evaluation:
             return _round_cells(round_, scores(round_.number, round_.evaluation.updated))
         return _round_cells(
-            round_, (*metric.cells(own.get(round_.number), "failed" * (round_.phase == "failed"), None), "")
+            round_, (*first.cells(own.get(round_.number), "failed" * (round_.phase == "failed"), None), "")
         )
 
     def draw(height: int) -> RenderableType:
@@ -271,8 +271,8 @@ def _rounds(view: RunView) -> Listing:
         rows = list(map(row, newest))[::-1]
         if len(rows) < height - 1:
             rows.insert(0, ("base", *scores(0, base), "", "", ""))
-        name = CLASS_MEASURES.get(second.measure, second.measure)
-        headings = ("round", *metric.headings(noun_of(view)), name, count, "updates", "seconds")
+        name = MEASURES[second.measure].name
+        headings = ("round", *first.headings, name, count, "updates", "seconds")
         return _table(columns([headings, *rows], ">" * len(headings)))
 
     return Listing(2 + ended, draw, least=2)
@@ -283,7 +283,7 @@ def _round_cells(round_: RoundView, scores: Sequence[str]) -> tuple[str, ...]:
     return (
         str(round_.number),
         *scores,
-        spent if round_.is_masked else str(round_.trained_images),
+        spent if round_.has.budget else str(round_.trained_images),
         f"{round_.counted}/{round_.users}",
         f"{round_.seconds:.1f}" if round_.seconds is not None else "",
     )
@@ -306,8 +306,7 @@ def _work(view: RunView) -> Listing:
             for progress in active[: height - 1]
         ]
         heading = f"{number_of(len(active), 'clients')} working"
-        # In a protected run, clients report only the phase.
-        sides, headings = "<<<" if view.is_protected else "<<<>>>", (heading, "user", "", "seen", "trained", "loss")
+        sides, headings = "<<<>>>" if view.has.user_figures else "<<<", (heading, "user", "", "seen", "trained", "loss")
         return _table(columns([row[: len(sides)] for row in (headings, *rows)], sides))
 
     return Listing(1 + len(active) if active else 0, draw, least=2)

@@ -20,13 +20,8 @@ from fedbus.agents.runtime.run_control.data_defaults import DataModels, manifest
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
 from fedbus.agents.tools.experiments.measures import BEST, FINAL, POINTS, USERS, Measure, Unit
-from fedbus.agents.tools.experiments.paired import (
-    PairedDifference,
-    column_texts,
-    interval_text,
-    paired_difference,
-    verdict,
-)
+from fedbus.agents.tools.experiments.paired import PairedDifference, paired_difference
+from fedbus.agents.tools.experiments.paired_text import column_texts, interval_text, verdict_text
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
 from fedbus.agents.tools.experiments.plotted import Method
 from fedbus.agents.tools.experiments.scores import RunScores, comparable, size_of, values_of
@@ -160,7 +155,7 @@ class Comparison:
         """The result as one sentence."""
         if self.missed:
             return f"{self.missed}; use more rounds or an easier target"
-        return verdict(self.difference, self.measure, self.metric, detect=self.detect or self._worth_detecting)
+        return verdict_text(self.difference, self.measure, self.metric, detect=self.detect or self._worth_detecting)
 
     @property
     def _worth_detecting(self) -> float:

@@ -22,7 +22,7 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.ticker import MaxNLocator
 
-from fedbus.agents.core.schemas.criterion import MEASURES
+from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.measures import COSTS, FINAL, USERS, Measure
 from fedbus.agents.tools.experiments.plotted import Method, PlotError, Plotted
@@ -112,7 +112,7 @@ def draw(
     Raises:
         FedbusError: an argument is unknown, the runs lack the metric, or the figure would be too full.
     """
-    scores = f"use {', '.join(MEASURES)}, one class as in recall:fraud, or users for the accuracy of each user"
+    scores = f"use {', '.join(CRITERIA)}, one class as in recall:fraud, or users for the accuracy of each user"
     try:
         measure = Measure.parse(metric)
     except RunFileError:
@@ -203,7 +203,7 @@ def _curves(panels: Mapping[str, Sequence[Method]], measure: Measure, x: str, re
             else:
                 _draw_runs(axes, [run.costs[x] for run in known], ys, styles[method.name], at / len(own))
         axes.xaxis.set_major_locator(MaxNLocator("auto", integer=x == "rounds", steps=[1, 2, 5, 10]))
-    if measure.criterion.measure != "loss":
+    if measure.criterion.is_more_better:
         # A band can reach beyond the possible values. R² has no lower limit.
         (low, high), most = grid[0].get_ylim(), measure.unit(metric).factor
         grid[0].set_ylim(max(low, -0.02 * most) if most > 1 else low, min(high, 1.02 * most))

@@ -10,14 +10,16 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
-from fedbus.agents.core.views.metric import Metric, metric_by
+from fedbus.agents.core.schemas.criterion import CRITERIA, DEFAULT_CRITERION, Criterion
+from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
 
+*_SCORES, _LAST_SCORE = (key for key in CRITERIA if Criterion(key).needs_classes)
 FORMS = (
-    "final, best, late, loss, users, precision, recall, f1 or auc; one class as in recall:fraud; best- or late- before "
-    "a score, as in late-f1; rounds, megabytes or seconds, also as in megabytes-until-0.8 or rounds-until-f1=0.7"
+    f"final, best, late, loss, users, {', '.join(_SCORES)} or {_LAST_SCORE}; one class as in recall:fraud; best- or "
+    "late- before a score, as in late-f1; rounds, megabytes or seconds, also as in megabytes-until-0.8 or "
+    "rounds-until-f1=0.7"
 )
 MOMENTS = ("final", "best", "late")
 """The rounds that a score can be from: the last, the run's best, or the mean of the last ten."""
@@ -76,13 +78,9 @@ class Measure(NamedTuple):
         """Whether the better of two runs has the higher value."""
         return self.kind not in COSTS and self.criterion.is_more_better
 
-    def score(self, metric: Metric) -> Metric:
-        """Return the name, the key and the format of the criterion."""
-        return metric_by(self.criterion, metric)
-
     def name(self, metric: Metric) -> str:
         """Return its name in texts, such as "best accuracy" or "rounds until mean F1 70.0%"."""
-        score = self.score(metric)
+        score = self.criterion.metric(metric)
         if self.kind in COSTS:
             return self.kind if self.target is None else f"{self.kind} until {score.named(self.target)}"
         if self.kind == "best" and self.criterion != Criterion():
@@ -96,14 +94,16 @@ class Measure(NamedTuple):
     def key(self, metric: Metric) -> str:
         """Return its name in files for programs, such as ``final_recall:fraud`` or ``rounds_until_accuracy_0.8``."""
         if self.kind not in COSTS:
-            return f"{self.kind}_{self.score(metric).key}"
+            return f"{self.kind}_{self.criterion.metric(metric).key}"
         return (
-            f"total_{self.kind}" if self.target is None else f"{self.kind}_until_{self.score(metric).key}_{self.target}"
+            f"total_{self.kind}"
+            if self.target is None
+            else f"{self.kind}_until_{self.criterion.metric(metric).key}_{self.target}"
         )
 
     def unit(self, metric: Metric) -> Unit:
         """Return the unit of its differences."""
-        return COSTS.get(self.kind) or (POINTS if self.score(metric).is_percentage else PLAIN)
+        return COSTS.get(self.kind) or (POINTS if self.criterion.metric(metric).is_percentage else PLAIN)
 
     def number_texts(self, values: Sequence[float], metric: Metric) -> list[str]:
         """Format finite values without their unit. A cost below 0.1 keeps two significant digits of the first value."""

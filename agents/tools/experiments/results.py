@@ -10,10 +10,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.schemas.criterion import MEASURES, Criterion
+from fedbus.agents.core.schemas.criterion import CRITERIA, Criterion
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.metric import Metric
-from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
+from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
 from fedbus.agents.tools.experiments.measures import BASIC, BEST, COSTS, FINAL, LATE, LOSS, MOMENTS, USERS, Measure
 from fedbus.agents.tools.experiments.scores import RunScores, common_metric, comparable, spread_of, values_of
@@ -86,7 +86,7 @@ class SweepResults:
     def _criteria(self) -> list[Criterion]:
         """The scores in the CSV files. Single classes have their own only if they are few, or in the table."""
         known = [each for run in self.scores.values() for each in run.curves if len(run.classes) <= MAX_COLUMNS]
-        means = [each for each in map(Criterion, MEASURES) if any(each in run.curves for run in self.scores.values())]
+        means = [each for each in map(Criterion, CRITERIA) if any(each in run.curves for run in self.scores.values())]
         return list(dict.fromkeys([*means, *known, *(measure.criterion for measure in self.shown)]))
 
     @cached_property
@@ -113,7 +113,7 @@ class SweepResults:
 
     def _setting_columns(self, *, typed: bool) -> dict[str, type]:
         """Return the columns of the dimensions. One with the name of another column, such as loss, gets a prefix."""
-        taken = {*MEASURES, CENTRAL, "round", "megabytes", "seconds"}
+        taken = {*CRITERIA, CENTRAL, "round", "megabytes", "seconds"}
         return {
             "grid." * (each.name in taken) + each.name: each.kind if typed else str for each in self.sweep.dimensions
         }
@@ -167,7 +167,7 @@ class SweepResults:
         """Return a row for each round of each run, with its costs so far and its scores on all held-out examples."""
         columns = self._setting_columns(typed=typed) | {"seed": int, CENTRAL: bool, "round": int}
         columns |= {"megabytes": float, "seconds": float}
-        columns |= {Measure("final", each).score(self.metric).key: float for each in self._criteria}
+        columns |= {each.metric(self.metric).key: float for each in self._criteria}
         rows: list[tuple[Any, ...]] = []
         for entry in self.sweep.entries:
             for run in self.finished(entry):

@@ -25,7 +25,8 @@ from pydantic_core import from_json
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES, EvaluationDetails
-from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, MEASURES, Criterion
+from fedbus.agents.core.learning.task_types import traits_of
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, CRITERIA, Criterion
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, RunFinished, RunStarted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -34,11 +35,11 @@ from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.cost import COST_EVENTS, RunCost
 from fedbus.agents.core.views.metric import Metric, metric_of
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
-from fedbus.agents.tools.analysis.tables import as_csv, results_table
+from fedbus.agents.tools.analysis.result_table import as_csv
+from fedbus.agents.tools.analysis.tables import results_table
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.experiments.measures import COSTS, Measure
 from fedbus.agents.tools.simulation.simulate import complete
-from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import write_atomically
@@ -227,13 +228,13 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     best = best_round(rounds)
     assert best is not None
     length, cost, is_central = last.round + 1, RunCost.of(events), started.partition == CENTRAL
-    criteria = [*map(Criterion, MEASURES), config.criterion]
+    criteria = [*map(Criterion, CRITERIA), config.criterion]
 
     def curves(scores: Mapping[int, Score]) -> dict[Criterion, Curve]:
         return _curves({at: {each: each.value(score) for each in criteria} for at, score in scores.items()}, length)
 
     newest, by_class, on_half, classes, by_user = details.get(last.details.sha256), {}, {}, {}, []
-    if newest is not None and config.kind != REGRESSION:
+    if newest is not None and traits_of(config.kind).classes:
         classes = dict(zip(newest.classes, newest.updated.examples, strict=False))
         known = {at: details[data.details.sha256] for at, data in evaluated.items() if data.details.sha256 in details}
         by_class = _curves({at: _by_class(each.classes, each.updated.measures) for at, each in known.items()}, length)
@@ -319,7 +320,7 @@ def values_of(runs: Iterable[RunScores], measure: Measure) -> list[float]:
 def common_metric(scores: Iterable[RunScores]) -> Metric:
     """Return the metric of these runs. Several task types have nothing in common but that more is better."""
     metrics = {each.metric for each in scores}
-    return metrics.pop() if len(metrics) == 1 else Metric("score", "score", False)
+    return metrics.pop() if len(metrics) == 1 else Metric("score", "plain", needs=None, key="score")
 
 
 def users_file(recording: Path) -> Path:

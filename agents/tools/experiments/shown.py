@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.best import REPORT_HALF
@@ -13,7 +14,6 @@ from fedbus.agents.tools.experiments.measures import FINAL, USERS, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.scores import MAX_CLASSES, RunScores
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.task_type_names import NEXT_TOKEN, REGRESSION
 from fedbus.data.wording import first_of
 
 AnyRun = PlannedRun | RunScores
@@ -58,19 +58,19 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
     if isinstance(run, RunScores):
         if criterion in run.curves:
             return ""
-        is_quantity = run.task_type == REGRESSION
+        is_quantity = traits_of(run.task_type).quantity
         problem = criterion.problem_with([*run.classes], is_quantity=is_quantity) if run.classes or is_quantity else ""
         return problem or "their recordings lack it: simulate them again, or choose another metric"
     classes = load_manifest(run.sources.artifacts, verify=False).model.classes
     if criterion.class_name and len(classes) > MAX_CLASSES and criterion != run.config.criterion:
         return f'with more than {MAX_CLASSES} classes, a class needs the setting best_by = "{criterion}"'
-    return criterion.problem_with(classes, is_quantity=run.config.kind == REGRESSION)
+    return criterion.problem_with(classes, is_quantity=traits_of(run.config.kind).quantity)
 
 
 def _measures_users(run: AnyRun) -> bool:
     if isinstance(run, RunScores):
         return run.users is not None
-    return run.config.held_back > 0 and run.config.kind != REGRESSION
+    return run.config.held_back > 0 and traits_of(run.config.kind).classes
 
 
 def for_rare_class(runs: Collection[RunScores]) -> list[Measure]:
@@ -78,7 +78,7 @@ def for_rare_class(runs: Collection[RunScores]) -> list[Measure]:
 
     A model that predicts tokens gets none, because most tokens are rare.
     """
-    classes = next((run.classes for run in runs if run.task_type != NEXT_TOKEN), {})
+    classes = next((run.classes for run in runs if traits_of(run.task_type).named_classes), {})
     rarest = [[*classes][at] for at in rare_classes([*classes.values()])[:1]]
     measures = [
         Measure("final", Criterion(measure, name)) for name in rarest for measure in ("recall", "precision", "auc")

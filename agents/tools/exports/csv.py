@@ -6,7 +6,7 @@ import csv
 from contextlib import suppress
 from pathlib import Path
 
-from fedbus.agents.tools.analysis.tables import ResultTable, as_csv
+from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.agents.tools.exports.files import TableFiles
 
 

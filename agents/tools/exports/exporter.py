@@ -16,13 +16,12 @@ from typing import Literal, Protocol, get_args
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
 from fedbus.agents.core.schemas.setting_list import flat
-from fedbus.agents.core.views.metric import R2
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.runtime.start_position import find_start_position, run_boundaries
-from fedbus.agents.tools.analysis.report.build import note_details
+from fedbus.agents.tools.analysis.report.build import RoundReport, note_details
 from fedbus.agents.tools.analysis.report.text import MAX_CLASSES
-from fedbus.agents.tools.analysis.tables import RoundRow, class_rows, round_rows
+from fedbus.agents.tools.analysis.tables import classes_table, round_rows, rounds_table
 from fedbus.agents.tools.exports.trackers import TrackerUnavailableError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -68,7 +67,7 @@ class Exporter(Protocol):
     def begin(self, view: RunView) -> None:
         """Open the export. The run has started."""
 
-    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+    def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Export the next rounds, in order. Their metrics are final. Round 0 is the base model."""
 
     def end(self, view: RunView) -> None:
@@ -88,7 +87,7 @@ def exporter(target: str, run: str, folder: Path) -> Exporter:
     return created
 
 
-def settled(view: RunView) -> list[RoundRow]:
+def settled(view: RunView) -> list[RoundReport]:
     """Return the rounds before the first one whose metrics can still change. Round 0 is the base model."""
     final = []
     for row in round_rows(view):
@@ -98,32 +97,27 @@ def settled(view: RunView) -> list[RoundRow]:
     return final
 
 
-def round_metrics(row: RoundRow, view: RunView) -> dict[str, float]:
+def round_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
     """Return the known metrics of a round by name. The base model has only those of its evaluation.
 
     In runs that estimate a quantity, the accuracy is called "r2", because R² takes its place. The measures of
     single classes have names such as "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes.
     """
-    known = {name: value for name, value in row._asdict().items() if isinstance(value, int | float)}
-    if row.mean_absolute_error is not None:
-        known[R2.key] = known.pop("accuracy")
-    wanted = (
-        known.keys() - {"round"}
-        if row.round
-        else {"accuracy", R2.key, "loss", "mean_absolute_error", "of_class", *CLASS_MEASURES}
-    )
-    metrics = {name: float(value) for name, value in known.items() if name in wanted}
-    classes = class_rows(view, [row.round])
-    for at, each in enumerate(classes if len(classes) <= MAX_CLASSES else ()):
+    columns, (values,) = rounds_table(view, [row])
+    wanted = columns.keys() - {"round"} if row.round else {view.has.metric.key, *row.figures()} - {"backdoor"}
+    cells = zip(columns, values, strict=True)
+    metrics = {name: float(value) for name, value in cells if name in wanted and isinstance(value, int | float)}
+    classes = classes_table(view, [row.round]).rows
+    for at, (_, written, _, *measured) in enumerate(classes if len(classes) <= MAX_CLASSES else ()):
         # Trackers reject many characters. The number keeps names apart that differ only in these.
-        plain = re.sub(r"[^\w-]+", "_", each.name)[:100]
-        name = plain if plain == each.name else f"{plain}.{at}"
-        values = ((measure, getattr(each, measure)) for measure in CLASS_MEASURES)
-        metrics |= {f"{measure}_by_class/{name}": value for measure, value in values if value is not None}
+        plain = re.sub(r"[^\w-]+", "_", written)[:100]
+        name = plain if plain == written else f"{plain}.{at}"
+        cells = zip(CLASS_MEASURES, measured, strict=True)
+        metrics |= {f"{measure}_by_class/{name}": value for measure, value in cells if value is not None}
     return metrics
 
 
-def time_of(row: RoundRow, view: RunView) -> datetime:
+def time_of(row: RoundReport, view: RunView) -> datetime:
     """Return the time of a round's latest milestone by the broker's clock, so that every export gives the same time."""
     round_view = view.rounds.get(row.round)
     at = round_view and (
@@ -142,8 +136,8 @@ def settings(view: RunView) -> dict[str, Setting]:
     assert view.started is not None
     started = view.started
     sources = {"partition": started.partition, "data": started.dataset.sha256, "artifacts": started.artifacts.sha256}
-    if started.config.protection is not None:
-        sources["protection.helper_names"] = " ".join(started.config.protection.helpers)
+    if view.has.helpers:
+        sources["protection.helper_names"] = " ".join(view.has.helpers)
         sources["training.encoding"] = started.config.encoding
     values = flat(started.config.model_dump(mode="json") | sources)
     return {name: value for name, value in values if isinstance(value, Setting) and not name.startswith(f"{SKIPPED}.")}

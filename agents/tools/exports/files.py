@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import ClassVar
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.tables import TABLES, ResultTable, RoundRow, table_of
+from fedbus.agents.tools.analysis.report.build import RoundReport
+from fedbus.agents.tools.analysis.result_table import ResultTable
+from fedbus.agents.tools.analysis.tables import TABLES, table_of
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError
 from fedbus.bus.process.files import write_atomically
 
@@ -55,7 +57,7 @@ class TableFiles(ABC):
                     hint="move the file away, or choose another folder with --out",
                 )
 
-    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+    def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Write all tables again, including the state of rounds that are not final."""
         for name, path in self._paths.items():
             write_atomically(path, self.encode(table_of(view, name)), durable=False)

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.tables import RoundRow
+from fedbus.agents.tools.analysis.report.build import RoundReport
 from fedbus.agents.tools.exports.exporter import round_metrics, settings, time_of
 from fedbus.agents.tools.exports.trackers import TrackerRefusedError, connect_directly, errors_of
 from fedbus.bus.process.installation import package
@@ -73,7 +73,7 @@ class Export:
                 {name: str(value) for name, value in settings(view).items() if name not in tracked.data.params}
             )
 
-    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+    def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Log each round as a step, unless an earlier export did."""
         with self._errors():
             for row in rounds:

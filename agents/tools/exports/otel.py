@@ -15,7 +15,7 @@ from typing import Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.spans import Span, spans_of
-from fedbus.agents.tools.analysis.tables import RoundRow
+from fedbus.agents.tools.analysis.report.build import RoundReport
 from fedbus.agents.tools.exports.trackers import connect_directly
 from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
 from fedbus.bus.errors import FedbusError
@@ -58,7 +58,7 @@ class Export:
     def begin(self, view: RunView) -> None:
         """Do nothing, because a trace is sent only when its round has finished."""
 
-    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+    def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Send the traces of those rounds that were not sent yet.
 
         Raises:

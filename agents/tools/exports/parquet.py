@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from pathlib import Path
 
-from fedbus.agents.tools.analysis.tables import ResultTable, as_polars
+from fedbus.agents.tools.analysis.result_table import ResultTable, as_polars
 from fedbus.agents.tools.exports.files import TableFiles
 from fedbus.bus.process.installation import package
 

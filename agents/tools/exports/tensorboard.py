@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.tables import RoundRow
+from fedbus.agents.tools.analysis.report.build import RoundReport
 from fedbus.agents.tools.exports.exporter import round_metrics, settings, time_of
 from fedbus.bus.process.installation import package
 
@@ -48,7 +48,7 @@ class Export:
         # Flush now, so that the next export recognises this file by its config even if this process is killed.
         self._writer.flush()
 
-    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+    def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Write each round's metrics as a step."""
         for row in rounds:
             for name, value in round_metrics(row, view).items():

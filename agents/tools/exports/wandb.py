@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.tables import RoundRow
+from fedbus.agents.tools.analysis.report.build import RoundReport
 from fedbus.agents.tools.exports.exporter import round_metrics, settings
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
 from fedbus.bus.process.installation import package
@@ -84,7 +84,7 @@ class Export:
             (folder / MARK).write_text(json.dumps({STARTED: config[STARTED]}))
             self.hint = f"wandb sync {shlex.quote(os.path.relpath(folder))}"
 
-    def take(self, rounds: Sequence[RoundRow], view: RunView) -> None:
+    def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Log each round as a step, unless an earlier export did."""
         with self._errors():
             for row in rounds:

@@ -2,59 +2,53 @@
  * The metric by which the models of a run are compared: accuracy, or R² if they estimate a quantity. `Score.accuracy`
  * holds its value in both cases. Mirrors agents/core/views/metric.py.
  */
-import { classOf, measureOf, MEASURES, valueIn } from '../runs/criterion';
+import { traitsOf } from '../runs/contents';
+import { classOf, keyOf, MEASURE_KEYS, measureOf, needsClasses, valueIn } from '../runs/criterion';
 import { displayName } from '../runs/details';
 import type { RunView } from '../runs/run_view';
-import { DEFAULT_KIND, REGRESSION } from '../schemas/generated/constants';
+import { DEFAULT_KIND } from '../schemas/generated/constants';
 import type { Score } from '../schemas/generated/events';
-import { CLASS_MEASURES, DEFAULT_CRITERION, HIDDEN_GAP, NEXT_TOKEN } from '../schemas/generated/results';
+import { MEASURES, R2 as R2_MEASURE } from '../schemas/generated/measures';
+import { DEFAULT_CRITERION, HIDDEN_GAP } from '../schemas/generated/results';
 import { NONE, percent, signedPoints, toSignificant } from './format';
 
 export interface Metric {
   readonly name: string;
   /** What `change` counts, for labels. */
   readonly unitOfChange: string;
-  /** True if the labels are classes, so that a prediction is right or wrong. */
-  readonly hasClasses: boolean;
-  readonly isLessBetter?: boolean;
+  readonly isLessBetter: boolean;
   text(value: number | null): string;
   /** Format the difference between two values, with its sign. */
   change(difference: number): string;
 }
 
-const ACCURACY: Metric = {
-  name: 'accuracy',
-  unitOfChange: 'percentage points',
-  hasClasses: true,
-  text: (value) => percent(value, 1),
-  change: (difference) => signedPoints(100 * difference),
-};
-
 const plain: Metric['text'] = (value) => (value === null ? NONE : value.toFixed(3));
 
-const R2: Metric = {
-  name: 'R²',
-  unitOfChange: 'change of R²',
-  hasClasses: false,
-  // `Score.accuracy` is 0 for every negative R².
-  text: (value) => (value === 0 ? '≤ 0' : plain(value)),
-  change: (difference) => `${difference >= 0 ? '+' : '−'}${Math.abs(difference).toFixed(3)}`,
-};
+/** Return the name and the formats of a declared measure. */
+function formatted({ name, unit, is_more_better }: (typeof MEASURES)[keyof typeof MEASURES]): Metric {
+  const isPercentage = unit === 'percent';
+  return {
+    name,
+    unitOfChange: isPercentage ? 'percentage points' : `change of ${name}`,
+    isLessBetter: !is_more_better,
+    text: isPercentage ? (value) => percent(value, 1) : plain,
+    change: (by) => (isPercentage ? signedPoints(100 * by) : `${by >= 0 ? '+' : '−'}${plain(Math.abs(by))}`),
+  };
+}
+
+const ACCURACY = formatted(MEASURES.accuracy);
+// `Score.accuracy` is 0 for every negative R².
+const R2: Metric = { ...formatted(R2_MEASURE), text: (value) => (value === 0 ? '≤ 0' : plain(value)) };
 
 /** Return the metric of a task type. */
-export const metricOf = (kind: string): Metric => (kind === REGRESSION ? R2 : ACCURACY);
+export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 : ACCURACY);
 
 /** Return the metric of a criterion, with a name such as "mean F1" or "recall of fraud". */
 export function metricBy(criterion: string, kind: string): Metric {
-  const measure = measureOf(criterion);
-  const decimal = { ...R2, unitOfChange: 'change', text: plain };
-  if (measure === null) return criterion === 'loss' ? { ...decimal, name: 'loss', isLessBetter: true } : metricOf(kind);
-  const [word, name] = [CLASS_MEASURES[measure], classOf(criterion)];
-  return {
-    ...(measure === 'auc' ? decimal : ACCURACY),
-    name: name === '' ? `mean ${word}` : `${word} of ${displayName(name)}`,
-    hasClasses: true,
-  };
+  if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
+  const [metric, name] = [formatted(MEASURES[keyOf(criterion)]), classOf(criterion)];
+  if (measureOf(criterion) === null) return metric;
+  return { ...metric, name: name === '' ? `mean ${metric.name}` : `${metric.name} of ${displayName(name)}` };
 }
 
 /** Return whether a change is a gain or a loss. A change that is written as zero is neither. */
@@ -64,22 +58,22 @@ export function toneOf(metric: Metric, change: number): 'gain' | 'loss' | undefi
 }
 
 /** Return what to show beside accuracy and loss: the run's criterion, or the mean recall if the accuracy hides it. */
-export function furtherCriterion({ best_by, kind }: RunView, score: Score | undefined): string | null {
-  if (measureOf(best_by) !== null) return best_by;
-  if (score === undefined || score.recall === null || kind === NEXT_TOKEN) return null;
+export function furtherCriterion({ best_by, has }: RunView, score: Score | undefined): string | null {
+  if (needsClasses(best_by)) return best_by;
+  if (score === undefined || score.recall === null || !has.named_classes) return null;
   return score.accuracy - score.recall >= HIDDEN_GAP ? 'recall' : null;
 }
 
 /** Return the criteria for which one of the runs has a curve, except the loss. */
 export function criteriaOf(views: readonly RunView[]): readonly string[] {
-  const all = new Set([...MEASURES, ...views.map(({ best_by }) => best_by).filter(measureOf)]);
+  const all = new Set([...MEASURE_KEYS, ...views.map(({ best_by }) => best_by)].filter(needsClasses));
   const isKnown = (criterion: string): boolean =>
     views.some(({ base, best_by }) => criterion === best_by || valueIn(base, criterion, best_by) !== null);
   return [DEFAULT_CRITERION, ...[...all].filter(isKnown)];
 }
 
 /** Return the noun for the examples of a task type. */
-export const thingsOf = (kind: string): string => (kind === DEFAULT_KIND ? 'images' : 'examples');
+export const thingsOf = (kind: string): string => (traitsOf(kind).images ? 'images' : 'examples');
 
 /** Format a score without knowing the task type: "74.2%" or "R² 0.742". */
 export function scoreText({ accuracy, mean_absolute_error }: Score): string {

@@ -2,8 +2,9 @@
  * Precision, recall, F1 and AUC of each class, and which classes are rare. Mirrors
  * agents/core/learning/class_measures.py and agents/core/views/classes.py.
  */
-import { NEXT_TOKEN, RARE, SHOWN_RARE } from '../schemas/generated/results';
-import { type ClassMeasure, classOf, MEASURES } from './criterion';
+import { RARE, SHOWN_RARE } from '../schemas/generated/results';
+import { traitsOf } from './contents';
+import { type ClassMeasure, classOf, CLASS_MEASURE_KEYS } from './criterion';
 import type { ClassResults } from './details';
 
 /** Values from 0 to 1. Earlier versions recorded no AUC. */
@@ -38,7 +39,9 @@ const sum = (values: readonly number[]): number => values.reduce((total, value) 
 /** Return the unweighted mean of each measure over the classes that have it. */
 export function meansOf(classes: readonly Measures[]): Measures {
   const mean = (values: readonly number[]): number | null => (values.length > 0 ? sum(values) / values.length : null);
-  return Object.fromEntries(MEASURES.map((key) => [key, mean(classes.flatMap((each) => each[key] ?? []))])) as Measures;
+  return Object.fromEntries(
+    CLASS_MEASURE_KEYS.map((key) => [key, mean(classes.flatMap((each) => each[key] ?? []))]),
+  ) as Measures;
 }
 
 /** Return the rare classes, the rarest first. */
@@ -54,5 +57,5 @@ export function leadingClasses(
   { kind, best_by }: { readonly kind: string; readonly best_by: string },
 ): readonly MeasuredClass[] {
   const chosen = classes.filter(({ name }) => name !== '' && name === classOf(best_by));
-  return [...new Set([...chosen, ...(kind === NEXT_TOKEN ? [] : rareClasses(classes))])].slice(0, SHOWN_RARE);
+  return [...new Set([...chosen, ...(traitsOf(kind).named_classes ? rareClasses(classes) : [])])].slice(0, SHOWN_RARE);
 }

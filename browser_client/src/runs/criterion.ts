@@ -3,14 +3,24 @@
  * agents/core/schemas/criterion.py.
  */
 import type { Score } from '../schemas/generated/events';
+import { MEASURES } from '../schemas/generated/measures';
 import { CLASS_MEASURES, DEFAULT_CRITERION } from '../schemas/generated/results';
 
 export type ClassMeasure = keyof typeof CLASS_MEASURES;
-export const MEASURES = Object.keys(CLASS_MEASURES) as readonly ClassMeasure[];
+export const CLASS_MEASURE_KEYS = Object.keys(CLASS_MEASURES) as readonly ClassMeasure[];
 
-/** Return the measure that each class has, or null for accuracy and loss. */
+export const MEASURE_KEYS = Object.keys(MEASURES) as readonly (keyof typeof MEASURES)[];
+
+/** Return the key of a criterion's measure. One of a later version counts as the accuracy. */
+export const keyOf = (criterion: string): keyof typeof MEASURES =>
+  MEASURE_KEYS.find((key) => key === criterion.split(':')[0]) ?? DEFAULT_CRITERION;
+
+/** Return true if only classifiers have the criterion. All models have an accuracy or R², and a loss. */
+export const needsClasses = (criterion: string): boolean => MEASURES[keyOf(criterion)].needs === 'classes';
+
+/** Return a criterion's measure if each class has one, or else null. */
 export const measureOf = (criterion: string): ClassMeasure | null =>
-  MEASURES.find((measure) => measure === criterion.split(':')[0]) ?? null;
+  CLASS_MEASURE_KEYS.find((measure) => measure === criterion.split(':')[0]) ?? null;
 
 /** Return the name of the class, or an empty text if all classes count. */
 export const classOf = (criterion: string): string => criterion.split(':').slice(1).join(':');
@@ -19,11 +29,11 @@ export const classOf = (criterion: string): string => criterion.split(':').slice
 export function valueIn(score: Score | null | undefined, criterion: string, best_by: string): number | null {
   if (score === null || score === undefined) return null;
   if (classOf(criterion) !== '') return criterion === best_by ? score.of_class : null;
-  return score[measureOf(criterion) ?? (criterion === 'loss' ? 'loss' : DEFAULT_CRITERION)];
+  return score[keyOf(criterion)];
 }
 
 /** Return a number that is higher for a better score. It is minus infinity for a score without the value. */
 export function merit(score: Score, best_by: string): number {
   const value = valueIn(score, best_by, best_by);
-  return value === null ? -Infinity : best_by === 'loss' ? -value : value;
+  return value === null ? -Infinity : MEASURES[keyOf(best_by)].is_more_better ? value : -value;
 }

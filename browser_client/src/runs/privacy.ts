@@ -3,9 +3,11 @@
  * agents/core/views/privacy.py, but takes noise and planned ε from the helpers' statements instead of computing them.
  */
 import { epsilonOf } from '../privacy/epsilon';
+import { CheckError, parseJson } from '../schemas/checks';
 import { LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
 import { PRIVACY_NOTES as NOTES } from '../schemas/generated/events';
-import type { Statement } from '../schemas/generated/protocol';
+import { Statement } from '../schemas/generated/protocol';
+import type { DataOf } from './entry';
 import type { RunView } from './run_view';
 
 export interface Protection {
@@ -18,6 +20,28 @@ export interface Protection {
   readonly isFork: boolean;
 }
 
+/** Note the helpers and limits of a run that has started. */
+export function beginPrivacy(view: RunView, { config, forked_from }: DataOf<'fedbus.run.started'>): void {
+  view.protection = config.protection && {
+    helpers: new Map(config.protection.helpers.map((name) => [name, null])),
+    min_users: config.protection.min_users,
+    terms: null,
+    isFork: forked_from !== null,
+  };
+}
+
+/** Note the key and the statement of a helper that the run waits for. */
+export function joinHelper({ protection }: RunView, { helper, signed }: DataOf<'fedbus.helper.joined'>): void {
+  if (protection?.helpers.get(helper) !== null) return;
+  protection.helpers.set(helper, signed.key);
+  try {
+    protection.terms ??= parseJson(signed.statement, Statement, 'statement');
+  } catch (error) {
+    // Without a statement that it can read, the page shows no noise and no ε.
+    if (!(error instanceof CheckError)) throw error;
+  }
+}
+
 /** Return the ε of the rounds with a model. It is null in a plain run, without noise, and before a helper has joined. */
 export function epsilonSoFar({ protection, rounds }: RunView): number | null {
   if ((protection?.terms?.epsilon ?? null) === null) return null;
@@ -27,6 +51,15 @@ export function epsilonSoFar({ protection, rounds }: RunView): number | null {
 /** Return the helpers that have not joined. A protected run plans no round without them. */
 export const absentHelpers = ({ protection }: RunView): readonly string[] =>
   [...(protection?.helpers ?? [])].flatMap(([name, key]) => (key === null ? [name] : []));
+
+/** Summarise the privacy of any run in a few words, for a comparison. */
+export function privacyText(view: RunView): string {
+  if (view.protection === null) return 'not masked';
+  const { terms, helpers } = view.protection;
+  const spent = terms === null ? 'masked' : terms.epsilon === null ? 'masked, no noise' : `ε ${epsilonSoFar(view)}`;
+  if (view.simulated !== null) return `${spent} (simulated, no protection)`;
+  return helpers.size === 1 && helpers.has(OWN_HELPER) ? `${spent} (the operator can unmask)` : spent;
+}
 
 /** Return the sentences on what the run does and does not promise. A plain run has none. */
 export function privacyNotes(view: RunView): readonly string[] {

@@ -10,6 +10,7 @@ import {
   type Score,
   SHORTEST_PAUSE_S,
 } from '../schemas/generated/events';
+import { BEFORE_START, hasUserPredictions, type RunContents } from './contents';
 import type { DataOf, RoundEvent } from './entry';
 
 /**
@@ -96,12 +97,10 @@ export interface RoundView {
   readonly leavesLate: boolean;
   /** The hostile users of the run. */
   readonly hostile: ReadonlySet<string>;
-  /** False in a simulation that does not predict the users' examples. */
-  readonly hasPredictions: boolean;
+  /** What the run has. */
+  readonly has: RunContents;
   /** The examples of each user that `compared_images` counts. */
   readonly compared: Map<string, number>;
-  /** The helpers of a protected run, whose updates have no metrics. Empty in a plain run. */
-  readonly helpers: readonly string[];
   /** When the round closed. It can still fail after that, which changes `ended_at`. */
   closed_at: string | null;
   /** When each helper checked the seals, and when it sent its sum of masks. */
@@ -117,8 +116,7 @@ export function newRoundView(
   round: number,
   leavesLate = false,
   hostile: ReadonlySet<string> = new Set(),
-  helpers: readonly string[] = [],
-  hasPredictions = true,
+  has: RunContents = BEFORE_START,
 ): RoundView {
   return {
     round,
@@ -153,9 +151,8 @@ export function newRoundView(
     excluded: new Set(),
     leavesLate,
     hostile,
-    hasPredictions,
+    has,
     compared: new Map(),
-    helpers,
     closed_at: null,
     checked_at: new Map(),
     summed_at: new Map(),
@@ -172,13 +169,10 @@ export function phaseOf(view: RoundView): Phase {
   return view.planned_at !== null ? 'open' : 'asked';
 }
 
-/** Return true if the updates are masked, and so have no metrics. */
-export const isMasked = ({ helpers }: RoundView): boolean => helpers.length > 0;
-
 /** Return the helpers for whose next answer the closed round waits. */
 export function awaitedHelpers(view: RoundView): readonly string[] {
-  const answered = view.checked_at.size < view.helpers.length ? view.checked_at : view.summed_at;
-  return phaseOf(view) === 'closed' ? view.helpers.filter((name) => !answered.has(name)) : [];
+  const answered = view.checked_at.size < view.has.helpers.length ? view.checked_at : view.summed_at;
+  return phaseOf(view) === 'closed' ? view.has.helpers.filter((name) => !answered.has(name)) : [];
 }
 
 /** Return the number of updates that count so far. */
@@ -232,12 +226,12 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       if (isOpen(view)) applyClosed(view, event.data, time);
       break;
     case 'fedbus.seals.checked':
-      if (view.checked_at.size < view.helpers.length && awaitedHelpers(view).includes(event.data.helper)) {
+      if (view.checked_at.size < view.has.helpers.length && awaitedHelpers(view).includes(event.data.helper)) {
         applyChecked(view, event.data, time);
       }
       break;
     case 'fedbus.masks.summed':
-      if (view.checked_at.size === view.helpers.length && awaitedHelpers(view).includes(event.data.helper)) {
+      if (view.checked_at.size === view.has.helpers.length && awaitedHelpers(view).includes(event.data.helper)) {
         view.summed_at.set(event.data.helper, time);
       }
       break;
@@ -322,12 +316,12 @@ function applySubmitted(
   Object.assign(task, { client, submitted_at: time, staleness, ...results });
   view.sequences.set(user, sequence);
   const isComparable =
-    view.hasPredictions && !isMasked(view) && !metrics.own_examples && staleness === 0 && !view.hostile.has(user);
+    hasUserPredictions(view.has) && !metrics.own_examples && staleness === 0 && !view.hostile.has(user);
   view.compared.set(user, isComparable ? metrics.examples : 0);
   if (code === null) {
     const idle = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000 - predict_s - train_s;
     // Without the client's times, a long task cannot be told from a pause.
-    if (!isMasked(view) && idle >= SHORTEST_PAUSE_S) view.paused_s += idle;
+    if (view.has.user_figures && idle >= SHORTEST_PAUSE_S) view.paused_s += idle;
     view.counted_at = time;
     move(view, task, 'submitted');
   } else reject(view, task, code, reason, time);

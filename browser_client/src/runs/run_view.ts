@@ -2,14 +2,13 @@
  * The state of a run, derived from its events and live progress. Mirrors agents/core/views/run.py. Both must produce
  * the views in tests/vectors/run_views.json.
  */
-import { CheckError, parseJson } from '../schemas/checks';
-import { DEFAULT_KIND, REGRESSION } from '../schemas/generated/constants';
+import { DEFAULT_KIND } from '../schemas/generated/constants';
 import { type Halves, Progress, RUN_STATUSES, type Score, type Simulated } from '../schemas/generated/events';
-import { Statement } from '../schemas/generated/protocol';
 import { DEFAULT_CRITERION } from '../schemas/generated/results';
+import { BEFORE_START, contentsOf, hasUserPredictions, type RunContents } from './contents';
 import { RunCost } from './cost';
-import type { DataOf, KnownEvent, RoundEvent } from './entry';
-import type { Protection } from './privacy';
+import type { KnownEvent, RoundEvent } from './entry';
+import { beginPrivacy, joinHelper, type Protection } from './privacy';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { RoundRouter } from './router';
 
@@ -32,6 +31,8 @@ export interface RunView {
   reason: string;
   /** The task type. */
   kind: string;
+  /** What the run has, such as classes or a privacy budget. */
+  has: RunContents;
   users: number;
   rounds_planned: number;
   /** The criterion that selects the best round. */
@@ -68,6 +69,7 @@ export function newRunView(run: string): RunView {
     status: 'waiting',
     reason: '',
     kind: DEFAULT_KIND,
+    has: BEFORE_START,
     users: 0,
     rounds_planned: 0,
     best_by: DEFAULT_CRITERION,
@@ -106,8 +108,8 @@ export function accuracyByRound(view: RunView): Map<number, number> {
  * Return the accuracy of each model on the users' own labelled examples, by round. Clients measure a model before they
  * train it, so its accuracy is known once the next round has closed. The last model of a run has none.
  */
-export function ownAccuracyByRound({ kind, rounds }: RunView): Map<number, number> {
-  if (kind === REGRESSION) return new Map();
+export function ownAccuracyByRound({ has, rounds }: RunView): Map<number, number> {
+  if (!has.classes) return new Map();
   const sorted = [...rounds.values()].sort((a, b) => a.round - b.round);
   return new Map(
     sorted.flatMap((round) => {
@@ -117,12 +119,9 @@ export function ownAccuracyByRound({ kind, rounds }: RunView): Map<number, numbe
   );
 }
 
-/** Return false for a simulation that does not predict the users' examples. */
-export const hasPredictions = ({ simulated }: RunView): boolean => simulated?.has_predictions ?? true;
-
 /** Return true if the run measures the accuracy on the users' own examples. */
 export const measuresOwn = (view: RunView): boolean =>
-  view.kind !== REGRESSION && view.protection === null && hasPredictions(view) && roundsNeeded(view) > 0;
+  view.has.classes && hasUserPredictions(view.has) && roundsNeeded(view) > 0;
 
 /** Return the number of rounds that have a model. */
 export const roundsDone = ({ rounds }: RunView): number =>
@@ -130,9 +129,7 @@ export const roundsDone = ({ rounds }: RunView): number =>
 
 /** Return the number of rounds that the run needs. A stop rule or a spent privacy budget completes it early. */
 export const roundsNeeded = (view: RunView): number =>
-  (view.has_stop_rule || view.protection !== null) && view.status === 'completed'
-    ? roundsDone(view)
-    : view.rounds_planned;
+  (view.has_stop_rule || view.has.budget) && view.status === 'completed' ? roundsDone(view) : view.rounds_planned;
 
 /**
  * Apply one event and return true if it changed the view. These events are ignored: any before `run.started`, events of
@@ -150,10 +147,10 @@ export function foldEvent(view: RunView, event: KnownEvent, sequence: number, ti
 }
 
 /** Return the status of a run that has not ended. `waiting` means that all users have labels, but there is no round. */
-function openStatus({ status, labelled, users, rounds }: RunView): RunView['status'] {
+function openStatus({ status, has, labelled, users, rounds }: RunView): RunView['status'] {
   if (status === 'running') return status;
   const isPlanned = [...rounds.values()].some(({ planned_at }) => planned_at !== null);
-  if (labelled.size < users && !isPlanned) return 'labelling';
+  if (has.labels && labelled.size < users && !isPlanned) return 'labelling';
   return rounds.size > 0 ? 'running' : 'waiting';
 }
 
@@ -167,16 +164,12 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       view.attack = config.attack?.kind ?? null;
       view.attackers = new Set(attackers);
       if (config.asynchronous) view.router = new RoundRouter(config.rounds, config.asynchronous.max_staleness);
-      view.protection = config.protection && {
-        helpers: new Map(config.protection.helpers.map((name) => [name, null])),
-        min_users: config.protection.min_users,
-        terms: null,
-        isFork: event.data.forked_from !== null,
-      };
+      view.has = contentsOf(event.data);
+      beginPrivacy(view, event.data);
       break;
     }
     case 'fedbus.helper.joined':
-      if (view.protection?.helpers.get(event.data.helper) === null) join(view.protection, event.data);
+      joinHelper(view, event.data);
       break;
     case 'fedbus.run.finished':
       Object.assign(view, { status: event.data.status, reason: event.data.reason, finished_at: time });
@@ -196,16 +189,6 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       break;
     default:
       applyToRound(view, event, sequence, time);
-  }
-}
-
-function join(protection: Protection, { helper, signed }: DataOf<'fedbus.helper.joined'>): void {
-  protection.helpers.set(helper, signed.key);
-  try {
-    protection.terms ??= parseJson(signed.statement, Statement, 'statement');
-  } catch (error) {
-    // Without a statement that it can read, the page shows no noise and no ε.
-    if (!(error instanceof CheckError)) throw error;
   }
 }
 
@@ -232,15 +215,7 @@ function isExpected(view: RunView, { type, data }: KnownEvent): boolean {
 
 function roundOf(view: RunView, number: number): RoundView {
   const leavesLate = view.router !== null && number < view.rounds_planned;
-  const round =
-    view.rounds.get(number) ??
-    newRoundView(
-      number,
-      leavesLate,
-      view.attackers,
-      [...(view.protection?.helpers.keys() ?? [])],
-      hasPredictions(view),
-    );
+  const round = view.rounds.get(number) ?? newRoundView(number, leavesLate, view.attackers, view.has);
   view.rounds.set(number, round);
   return round;
 }

@@ -1,6 +1,6 @@
 /** Measures how long rounds took, and explains why one took longer than others. */
 import { formatSeconds } from './durations';
-import { isCounted, isMasked, type RoundView, type TaskView } from './round_view';
+import { isCounted, type RoundView, type TaskView } from './round_view';
 
 /** The stages of a round, in order. `updates` replaces `waiting` and `training` if the clients report no times. */
 export const STAGES = [
@@ -46,8 +46,8 @@ export const usualSeconds = (rounds: Iterable<RoundView>): number | null =>
 
 /** Return the seconds that each finished stage of the round took. */
 export function secondsByStage(round: RoundView): Readonly<Record<Stage, number | null>> {
-  const unmasked = round.summed_at.size === round.helpers.length ? [...round.summed_at.values()].at(-1) : undefined;
-  const hasHelpers = isMasked(round) && round.closed_at !== null;
+  const unmasked = round.summed_at.size === round.has.helpers.length ? [...round.summed_at.values()].at(-1) : undefined;
+  const hasHelpers = round.has.helpers.length > 0 && round.closed_at !== null;
   const open = secondsBetween(round.planned_at, hasHelpers ? round.closed_at : round.ended_at);
   const training = open === null ? null : computingSeconds(round) || null;
   return {
@@ -126,7 +126,7 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
     sentences.push(`Its deadline was extended ${times}, because too few updates had arrived.`);
   }
   const last = lastCountedTask(round);
-  if (last !== null) sentences.push(...aboutLastUpdate(last, isMasked(round)));
+  if (last !== null) sentences.push(...aboutLastUpdate(last, !round.has.user_figures));
   const clients = clientCount(round);
   const usualClients = median(others.map(clientCount).filter((count) => count > 0));
   if (usualClients !== null && clients < usualClients) {

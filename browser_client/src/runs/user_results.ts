@@ -4,7 +4,6 @@
  * tests/vectors/user_results.json.
  */
 import type { Check } from '../schemas/checks';
-import { REGRESSION } from '../schemas/generated/constants';
 import { UpdateSubmitted } from '../schemas/generated/events';
 import { Task } from '../schemas/generated/protocol';
 import {
@@ -14,6 +13,7 @@ import {
   type UserAccuracy,
   type UserSummary,
 } from '../schemas/generated/results';
+import { contentsOf, traitsOf } from './contents';
 import type { ClassResults } from './details';
 import { type DataOf, type Entry, type EventType, fullData } from './entry';
 
@@ -42,7 +42,7 @@ export function needsMeasurement(entries: readonly Entry[]): boolean {
   if (start?.type !== 'fedbus.run.started') return false;
   const { kind, training, held_back } = start.data.config;
   // With Ditto, clients predict with the shared model.
-  return kind !== REGRESSION && (training.ditto > 0 || (training.personal.length > 0 && held_back === 0));
+  return traitsOf(kind).classes && (training.ditto > 0 || (training.personal.length > 0 && held_back === 0));
 }
 
 /**
@@ -55,7 +55,7 @@ export async function userResults(
   pause: () => Promise<void>,
 ): Promise<UserResults | null> {
   const [data] = dataOf(entries, 'fedbus.run.started');
-  if (data === undefined || data.config.kind === REGRESSION) return null;
+  if (data === undefined || !contentsOf(data).classes || !contentsOf(data).labels) return null;
   const all = new Map<string, Labels>();
   for (const { user, labels } of dataOf(entries, 'fedbus.images.labelled')) if (!all.has(user)) all.set(user, labels);
   const attackers = new Set(data.attackers);

@@ -11,6 +11,7 @@ import {
 } from '../privacy/policy';
 import type { Task, TaskSpec } from '../schemas/generated/protocol';
 import type { OwnExamples } from './own_examples';
+import { type Packing, packingOf } from './packing';
 
 export class Admission {
   policy: Policy = NO_DEMANDS;
@@ -25,11 +26,11 @@ export class Admission {
     private readonly claim = claimRound,
   ) {}
 
-  /** Return the verified terms of a task, or null in a plain run. Throws RefusalError if the tab must not train it. */
-  async admit(task: Task, spec: TaskSpec): Promise<Terms | null> {
-    const terms = spec.protection && (await import('../privacy/statements')).termsOfTask(task, spec);
-    this.check(terms);
-    return terms;
+  /** Return how to pack the task's update. Throws RefusalError if the tab must not train the task. */
+  async admit(task: Task, spec: TaskSpec): Promise<Packing> {
+    const packing = await packingOf(task, spec);
+    this.check(packing.terms);
+    return packing;
   }
 
   /** Throw RefusalError if the terms do not meet the current policy. */

@@ -7,13 +7,12 @@ import { TOKENIZER } from '../schemas/generated/constants';
 import type { Manifest } from '../schemas/generated/manifest';
 import { type Ref, type Task, TaskSpec } from '../schemas/generated/protocol';
 import { Admission } from './admission';
-import { encodeUpdate, withState } from './encoding';
 import { messageOf } from './engine';
 import { EnginePool, Interrupted, type Job, type PoolOptions, yieldToEvents } from './engine_pool';
 import { Features } from './features';
 import { type Shard, type TaskType, taskTypeOf } from './kind';
 import { forwardBatch, parseManifest } from './manifest';
-import { bestGuesses, type OwnExamples, withoutExampleData } from './own_examples';
+import { bestGuesses, type OwnExamples } from './own_examples';
 import { logitsOf } from './selection';
 import { type OnProgress, runTask } from './task';
 import type { TrainerCommand, TrainerEvent } from './trainer';
@@ -90,8 +89,7 @@ export class TaskRunner {
     this.objects.need('task', [task.spec, ...ownObjects(task)]);
     const round = await this.#rounds.get(task.spec);
     const { spec, manifest, taskType, base, control, personal } = round;
-    const terms = await this.#admission.admit(task, spec);
-    const masking = terms && (await import('../privacy/masked_upload'));
+    const { terms, pack } = await this.#admission.admit(task, spec);
     // Load the user's examples even if they are replaced. Otherwise a gateway that withholds them would see who has
     // own ones. A bound task has only a stand-in, and is refused without own ones.
     const usersShard = task.holder ? null : await this.#shardBytes(task);
@@ -129,14 +127,8 @@ export class TaskRunner {
     });
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
-    const allMetrics = { ...result.metrics, fetch_s: (ready - started) / 1000 };
-    const upload =
-      terms === null
-        ? {
-            bytes: withState(encodeUpdate(result.delta, spec.encoding), result.state),
-            metrics: own === null ? allMetrics : withoutExampleData(allMetrics, task),
-          }
-        : await masking!.maskUpdate(result, spec.protection!.clip_norm, task, terms.helpers);
+    const metrics = { ...result.metrics, fetch_s: (ready - started) / 1000 };
+    const upload = await pack({ ...result, metrics }, own !== null);
     const sha256 = await sha256Hex(upload.bytes);
     // The person may have demanded more during the training.
     this.#admission.check(terms);

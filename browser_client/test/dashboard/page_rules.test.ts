@@ -1,11 +1,10 @@
 import { expect, test } from 'vitest';
 import { errorText, metricBy, metricOf, thingsOf } from '../../src/dashboard/metric';
 import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../src/runs/class_measures';
-import { MEASURES } from '../../src/runs/criterion';
+import { CLASS_MEASURE_KEYS } from '../../src/runs/criterion';
 import { parseDetails } from '../../src/runs/details';
-import { NEXT_TOKEN } from '../../src/schemas/generated/results';
-import { expectedExamples, type RunStart, trainsOnAll } from '../../src/runs/settings_table';
 import { about } from '../../src/runs/durations';
+import { expectedExamples, type RunStart, trainsOnAll } from '../../src/runs/settings_table';
 import { vectors } from '../vectors';
 
 const cases = vectors<{
@@ -29,7 +28,7 @@ const classesOf = (scores: { confusion: unknown[] }) => {
 test.each(cases.classes)('classes are measured as in Python: $scores', ({ scores, values, means, rare }) => {
   const classes = classesOf(scores);
   expect(classes).toMatchObject(values);
-  for (const key of MEASURES) expect(meansOf(classes)[key]?.toFixed(12)).toBe(means[key]?.toFixed(12));
+  for (const key of CLASS_MEASURE_KEYS) expect(meansOf(classes)[key]?.toFixed(12)).toBe(means[key]?.toFixed(12));
   expect(rareClasses(classes).map(({ index }) => index)).toEqual(rare);
 });
 
@@ -38,7 +37,7 @@ test('the class of the criterion leads, then the rarest, but no rare token', () 
   const leading = (kind: string, best_by: string) => leadingClasses(classes, { kind, best_by }).map(({ name }) => name);
   expect(leading('vectors', 'accuracy')).toEqual(['c3', 'c1']);
   expect(leading('vectors', 'f1:c1')).toEqual(['c1', 'c3']);
-  expect(leading(NEXT_TOKEN, 'f1:c0')).toEqual(['c0']);
+  expect(leading('text', 'f1:c0')).toEqual(['c0']);
 });
 
 test.each(cases.criteria)('the criterion %s is written as in Python', (criterion, expected) => {

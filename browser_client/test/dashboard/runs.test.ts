@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { subjectOf } from '../../src/dashboard/pages/runs';
-import { DEFAULT_KIND, REGRESSION } from '../../src/schemas/generated/constants';
+import { DEFAULT_KIND } from '../../src/schemas/generated/constants';
 
 test.each([
   [DEFAULT_KIND, ['cup', 'pen'], 2, 'cup, pen'],
   [DEFAULT_KIND, ['tench, Tinca tinca', 'goldfish'], 1000, 'tench, goldfish and 998 more'],
   [DEFAULT_KIND, [], 0, ''],
-  [REGRESSION, ['1.5', '2'], 64, 'estimates a quantity'],
+  ['regression', ['1.5', '2'], 64, 'estimates a quantity'],
 ])('the list of runs says what a run of %s with %j learns', (kind, classes, class_count, subject) => {
   expect(subjectOf({ kind, classes, class_count })).toBe(subject);
 });

@@ -3,7 +3,7 @@ import { bestRound, isIndependent, resultOf, scoredRounds } from '../../src/runs
 import type { Cost } from '../../src/runs/cost';
 import { readEntry } from '../../src/runs/entry';
 import { epsilonSoFar, privacyNotes } from '../../src/runs/privacy';
-import { awaitedHelpers, isMasked, phaseOf, type RoundView } from '../../src/runs/round_view';
+import { awaitedHelpers, phaseOf, type RoundView } from '../../src/runs/round_view';
 import { foldEvent, ownAccuracyByRound, type RunView } from '../../src/runs/run_view';
 import type { Score } from '../../src/schemas/generated/events';
 
@@ -30,7 +30,7 @@ const scoreJson = (score: Score | null): object | null =>
 /** Round to microseconds, the precision of times. */
 const costJson = (cost: Cost): object => ({ ...cost, seconds: cost.seconds.toFixed(6) });
 
-const PROTECTED = ['helpers', 'closed_at', 'checked_at', 'summed_at', 'clip_norm', 'privacy'];
+const PROTECTED = ['closed_at', 'checked_at', 'summed_at', 'clip_norm', 'privacy'];
 
 const roundJson = (round: RoundView): object => ({
   ...without(
@@ -43,10 +43,10 @@ const roundJson = (round: RoundView): object => ({
     'halves',
     'hostile',
     'compared',
-    'hasPredictions',
+    'has',
     ...PROTECTED,
   ),
-  ...(isMasked(round) && {
+  ...(round.has.helpers.length > 0 && {
     checked_at: Object.fromEntries(round.checked_at),
     summed_at: Object.fromEntries(round.summed_at),
     awaited_helpers: awaitedHelpers(round),

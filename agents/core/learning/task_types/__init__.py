@@ -1,7 +1,7 @@
 """The task types, one module each: ``image_classification.py`` is the task type ``image-classification``.
 
 To add a task type, add a module whose ``TASK_TYPE`` is a subclass of ``TaskType``. The module's name is that of the
-task type, with ``_`` for ``-``.
+task type, with ``_`` for ``-``. If it is no ordinary classifier, also give it a line in ``TRAITS``.
 """
 
 from __future__ import annotations
@@ -9,8 +9,11 @@ from __future__ import annotations
 import functools
 import importlib
 import pkgutil
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from fedbus.agents.core.schemas.measures import ACCURACY, R2, Measure
+from fedbus.artifacts.task_type_names import DEFAULT_KIND, NEXT_TOKEN, REGRESSION
 from fedbus.bus.errors import FedbusError
 
 if TYPE_CHECKING:
@@ -23,6 +26,43 @@ class TaskTypeUnknownError(FedbusError):
     """This version does not support the run's task type. Upgrade fedbus, or use a type from the message."""
 
     code = "task_kind_unknown"
+
+
+@dataclass(frozen=True)
+class TaskTraits:
+    """What the runs of a task type have. The defaults are those of a classifier.
+
+    Attributes:
+        classes: a prediction is right or wrong, so there are results by class.
+        named_classes: each class matters to people, so summaries name rare ones. Most tokens of a vocabulary are rare.
+        quantity: a prediction is an estimate, which has an error.
+        images: the examples are images.
+        subject: what a list of runs says instead of naming the classes.
+    """
+
+    classes: bool = True
+    named_classes: bool = True
+    quantity: bool = False
+    images: bool = False
+    subject: str = ""
+
+    @property
+    def metric(self) -> Measure:
+        """The main measure: accuracy or R²."""
+        return R2 if self.quantity else ACCURACY
+
+
+TRAITS = {
+    DEFAULT_KIND: TaskTraits(images=True),
+    NEXT_TOKEN: TaskTraits(named_classes=False, subject="continues texts"),
+    REGRESSION: TaskTraits(classes=False, named_classes=False, quantity=True, subject="estimates a quantity"),
+}
+"""The traits are not in the modules of the task types, because lists of runs must not wait for numpy to load."""
+
+
+def traits_of(name: str) -> TaskTraits:
+    """Return the traits of a task type. One of a later version counts as a classifier."""
+    return TRAITS.get(name) or TaskTraits()
 
 
 @functools.cache

@@ -1,4 +1,4 @@
-"""TaskType of texts, such as messages. An example is a text as token ids, and its label is its class."""
+"""Classify texts, such as messages. An example is a text as token ids, and its label is its class."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""TaskType of vectors, such as the rows of a table or small flattened images."""
+"""Classify vectors, such as the rows of a table or small flattened images."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Report on a run: report.json, a report.html that works offline, and a short table for the terminal."""
 
-from fedbus.agents.tools.analysis.report.build import Report, build_report, read_details
+from fedbus.agents.tools.analysis.report.build import RunReport, build_report, read_details
 from fedbus.agents.tools.analysis.report.rare_classes import rare_classes_summary
 from fedbus.agents.tools.analysis.report.text import (
     best_in_words,
@@ -18,7 +18,7 @@ from fedbus.agents.tools.analysis.report.text import (
 from fedbus.agents.tools.analysis.report.write import check_report_outputs, recorded_to_view, write_report
 
 __all__ = [
-    "Report",
+    "RunReport",
     "best_in_words",
     "build_report",
     "check_report_outputs",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal
+from typing import Literal
 
 from pydantic import Field
 
@@ -13,6 +13,7 @@ from fedbus.agents.core.learning.scores import ConfusionCounts, EvaluationDetail
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.measures import ModelFigures
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
@@ -22,32 +23,10 @@ from fedbus.agents.core.views.privacy import Privacy, privacy_of
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, UserSummary, summary_of
-from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.values import Frozen, optional
-
-
-class ModelFigures(Frozen):
-    """The scores of a model on held-out examples. They are null until it was evaluated.
-
-    Precision, recall, F1 and AUC are unweighted means over the classes. Models of a quantity have none. If an
-    earlier version evaluated the run, there is no AUC, and a round has the other three only if its details were read.
-    """
-
-    accuracy: float | None = None
-    loss: float | None = None
-    mean_absolute_error: float | None = optional(None, "only for models of a quantity: mean absolute error in its unit")
-    backdoor: float | None = optional(
-        None,
-        "only in runs with a backdoor: fraction of the held-out images with its patch that the model takes "
-        "for the target class",
-    )
-    precision: float | None = optional(None, "mean precision")
-    recall: float | None = optional(None, "mean recall")
-    f1: float | None = optional(None, "mean F1")
-    auc: float | None = optional(None, "mean AUC")
-    of_class: float | None = optional(None, "only if best_by names a class: the value of that measure for it")
 
 
 class _Numbered(Frozen):
@@ -185,14 +164,15 @@ class CostReport(Frozen):
     is_virtual: bool = Field(default=False, description="true if the seconds are those of simulated devices")
 
 
-class Report(Frozen):
+class RunReport(Frozen):
     """Report on a finished or open run.
 
     Accuracies are fractions of 1, losses are mean cross-entropies in nats, and times are in seconds. ``wall_seconds``
     is the time from the run's start to its latest event.
 
-    If ``kind`` is regression, accuracies are R², losses are squared errors in standard deviations of the quantity, and
-    results by class are left out.
+    For a quantity, accuracies are R², losses are squared errors in its standard deviations, and results by class are
+    left out. If an earlier version evaluated the run, there is no AUC, and a round has the other means over the classes
+    only if its details were read.
     """
 
     run: str
@@ -225,6 +205,11 @@ class Report(Frozen):
     privacy: Privacy | None = optional(None, "only in protected runs")
 
     @property
+    def has_user_figures(self) -> bool:
+        """Whether the updates told their counts and times."""
+        return self.time.train is not None
+
+    @property
     def own_by_round(self) -> dict[int, float]:
         """The accuracy of each model on the users' own examples, by round. The base model counts as round 0."""
         known = [(0, self.base_own_accuracy), *((row.round, row.own_accuracy) for row in self.rounds)]
@@ -237,7 +222,7 @@ class Report(Frozen):
 
     def values_by_round(self, criterion: Criterion) -> dict[int, float]:
         """Return the value of a criterion for each model on all held-out examples, by round."""
-        rounds = ((row.round, getattr(row, criterion.field)) for row in self.rounds)
+        rounds = ((row.round, criterion.value(row)) for row in self.rounds)
         known = [(0, criterion.value(self.base) if self.base else None), *rounds]
         return {number: value for number, value in known if value is not None}
 
@@ -259,7 +244,7 @@ def build_report(
     *,
     clients: Mapping[str, int] | None = None,
     users: UserResults | None = None,
-) -> Report:
+) -> RunReport:
     """Return the report of a finished or open run.
 
     Args:
@@ -281,8 +266,8 @@ def build_report(
     counts = ClientCounts.model_validate(clients) if clients is not None else _client_counts(view)
     wall_s = (view.last_at - view.started_at).total_seconds()
     newest, steps, own = view.newest_evaluation, config.steps, view.own_accuracy
-    by_class, total = None if config.kind == REGRESSION else details, view.cost.total
-    return Report(
+    by_class, total = details if view.has.classes else None, view.cost.total
+    return RunReport(
         run=view.run,
         status=finished.status if finished else "running",
         reason=finished.reason if finished else "",
@@ -350,9 +335,9 @@ def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> 
     return RoundReport(
         round=view.number,
         own_accuracy=own_accuracy,
-        **(_fields(_with_means(run, view.number, view.evaluation.updated)) if view.evaluation else {}),
-        mismatched_images=view.mismatched_images if view.has_predictions and not view.is_masked else None,
-        trained_images=None if view.is_masked else view.trained_images,
+        **(_with_means(run, view.number, view.evaluation.updated).figures() if view.evaluation else {}),
+        mismatched_images=view.mismatched_images if view.has.user_predictions else None,
+        trained_images=view.trained_images if view.has.user_figures else None,
         updates_accepted=accepted,
         updates_missing=closed.missing if closed else max(0, view.users - accepted - view.refused),
         updates_rejected=view.refused,
@@ -375,8 +360,8 @@ def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
     if newest is None or newest.model != digest:
         return FinalModel(model_sha256=digest)
     if (result := view.independent_result) is not None:
-        return FinalModel(**_fields(result.reported), model_sha256=digest, is_independent=True)
-    return FinalModel(**_fields(_with_means(view, newest.round, newest.updated)), model_sha256=digest)
+        return FinalModel(**result.reported.figures(), model_sha256=digest, is_independent=True)
+    return FinalModel(**_with_means(view, newest.round, newest.updated).figures(), model_sha256=digest)
 
 
 def _best(view: RunView) -> BestModel | None:
@@ -386,17 +371,13 @@ def _best(view: RunView) -> BestModel | None:
     published = view.rounds[best.round].rules.published if best.round else None
     model = published.model if published else view.started.base_model
     score = best.reported if best.halves else _with_means(view, best.round, best.score)
-    return BestModel(round=best.round, **_fields(score), model_sha256=model.sha256, is_independent=bool(best.halves))
+    return BestModel(round=best.round, **score.figures(), model_sha256=model.sha256, is_independent=bool(best.halves))
 
 
 def _with_means(view: RunView, number: int, score: Score) -> Score:
     """Add the means over the classes to a score on all examples, if an earlier version recorded it without them."""
     results = view.by_class.get(number)
     return score.model_copy(update=results.measures.means()) if results and score.recall is None else score
-
-
-def _fields(score: Score) -> dict[str, Any]:
-    return score.model_dump(exclude={"negative_r2"}) | {"accuracy": score.value}
 
 
 def _client_counts(view: RunView) -> ClientCounts:
@@ -438,12 +419,12 @@ def _time(view: RunView, rounds: Sequence[RoundView], clients: int, wall_s: floa
     predict_s, train_s = sum(task.predict_s for task in tasks), sum(task.train_s for task in tasks)
     started = min((round_view.started_at for round_view in rounds if round_view.started_at), default=None)
     published = max((round_view.published_at for round_view in rounds if round_view.published_at), default=None)
-    available_s = 0 if view.is_protected else wall_s * clients
+    available_s = wall_s * clients if view.has.user_figures else 0
     return TimeReport(
         labelling=seconds_between(view.started_at, view.labels.last_at if view.labels else None),
         rounds=seconds_between(started, published) or 0.0,
-        predict=None if view.is_protected else predict_s,
-        train=None if view.is_protected else train_s,
+        predict=predict_s if view.has.user_figures else None,
+        train=train_s if view.has.user_figures else None,
         evaluation=sum(round_view.evaluation_seconds or 0.0 for round_view in rounds),
         overhead_share=max(0.0, 1 - (predict_s + train_s) / available_s) if available_s > 0 else None,
     )

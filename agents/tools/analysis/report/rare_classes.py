@@ -5,19 +5,18 @@ from __future__ import annotations
 from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
+from fedbus.agents.core.schemas.measures import MEASURES
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.classes import FEW, SHOWN_RARE, rare_classes
-from fedbus.agents.core.views.metric import metric_by
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.text import quoted_name, shown_name
 from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
-from fedbus.artifacts.task_type_names import NEXT_TOKEN
 
 
 def _cells(values: dict[str, float | None]) -> list[str]:
     """Format precision, recall, F1 and AUC, which are given by name."""
-    return [NONE if value is None else metric_by(Criterion(name)).text(value) for name, value in values.items()]
+    return [MEASURES[name].text(value, NONE) for name, value in values.items()]
 
 
 def rare_classes_summary(view: RunView) -> list[Table | str]:
@@ -27,10 +26,10 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
     is empty. ``view`` needs the results by class (``read_details``).
     """
     newest, best = view.newest_evaluation, view.best
-    if view.started is None or newest is None or best is None or (results := view.by_class.get(newest.round)) is None:
+    if newest is None or best is None or (results := view.by_class.get(newest.round)) is None:
         return []
     examples, chosen = results.examples, view.criterion.class_name
-    rare = [] if view.started.config.kind == NEXT_TOKEN else rare_classes(examples)
+    rare = rare_classes(examples) if view.has.named_classes else []
     shown = list(dict.fromkeys([at for at, name in enumerate(results.names) if name == chosen] + rare))[:SHOWN_RARE]
     if not shown:
         return []

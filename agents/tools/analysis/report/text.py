@@ -10,20 +10,19 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, ModelFigures
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
 from fedbus.agents.core.views.metric import (
-    ACCURACY,
+    MetricColumns,
     epsilon_text,
     further_criterion,
     means_text,
-    metric_by,
     metric_of,
 )
 from fedbus.agents.core.views.privacy import BLANK_METRICS
 from fedbus.agents.core.views.user_results import MeasuredOn, UserSummary
-from fedbus.agents.tools.analysis.report.build import ClassReport, Report, RoundReport
+from fedbus.agents.tools.analysis.report.build import ClassReport, RunReport
 from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
 
 BEST = "best "
@@ -53,7 +52,7 @@ _ROWS = {
 }
 
 
-def summary_table(report: Report, *, note: str = "") -> Table:
+def summary_table(report: RunReport, *, note: str = "") -> Table:
     """Return a table with the base model and each round: accuracy, loss, examples, updates and duration.
 
     ``note`` is added to the caption with the total duration.
@@ -61,56 +60,72 @@ def summary_table(report: Report, *, note: str = "") -> Table:
     title = f"{report.run}: {report.status}"
     table = ruled_table((), title=title, title_justify="left", padding=0)
     table.add_column("round", no_wrap=True)
-    metric = metric_of(report.kind, is_protected=report.privacy is not None)
+    metric = metric_of(report.kind)
     has_backdoor = report.base is not None and report.base.backdoor is not None
-    for heading in metric.headings(noun_for_examples(report.kind)):
+    for heading in _metric_columns(report).headings:
         if metric.is_percentage:
             # The title breaks before the last words.
             start = f"{metric.name} on"
             table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
         else:
             table.add_column(heading, justify="right")
-    for heading in further_headings(report):
+    for heading in _further_headings(report):
         table.add_column(heading, justify="right", max_width=FURTHER_WIDTH)
-    for heading in (*["backdoor"] * has_backdoor, "loss", "ε" if report.privacy else "trained", "updates", "time"):
+    for heading in (*["backdoor"] * has_backdoor, *_last_headings(report), "time"):
         table.add_column(heading, justify="right")
     for name, *cells in model_rows(report, duration, with_backdoor=has_backdoor):
         table.add_row(name.removeprefix("round "), *cells)
-    has_copies = report.batch_size is None and report.augmentations > 0 and report.privacy is None
+    has_copies = report.batch_size is None and report.augmentations > 0 and report.has_user_figures
     notes = ["trained includes augmented copies"] * has_copies + [note] * bool(note)
     table.caption = "; ".join([f"{duration(report.wall_seconds)} in total", *notes])
     return table
 
 
-def _further(report: Report) -> Criterion | None:
+def model_headings(report: RunReport) -> tuple[str, ...]:
+    """Return the headings of ``model_rows``, without those of the name and the duration."""
+    return *_metric_columns(report).headings, *_further_headings(report), *_last_headings(report)
+
+
+def _metric_columns(report: RunReport) -> MetricColumns:
+    return MetricColumns(report.kind, report.has_user_figures)
+
+
+def _last_headings(report: RunReport) -> tuple[str, ...]:
+    return "loss", "ε" if report.privacy else "trained", "updates"
+
+
+def _further(report: RunReport) -> Criterion | None:
     return further_criterion(
         Criterion.parse(report.best_by), report.kind, report.final.accuracy or 0, report.final.recall
     )
 
 
-def further_headings(report: Report) -> list[str]:
+def _further_headings(report: RunReport) -> list[str]:
     """Return the heading of the column that ``model_rows`` has after the accuracy, if it has one."""
     return [further.name] if (further := _further(report)) else []
 
 
-def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdoor: bool = False) -> list[list[str]]:
+def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_backdoor: bool = False) -> list[list[str]]:
     """Return a row for the base model and for each round: its name, its scores, examples, updates and duration.
 
     A protected run has the ε so far in place of the examples.
     """
-    metric, own = metric_of(report.kind, is_protected=report.privacy is not None), report.own_by_round
+    metric, own = metric_of(report.kind), report.own_by_round
     shown = [Criterion(), *filter(None, [_further(report)]), Criterion("loss")]
-    columns = {criterion: report.values_by_round(criterion) for criterion in shown}
     best = (Criterion.parse(report.best_by), report.best.round) if report.best and report.compared else None
 
-    def scores(number: int, model: Score | RoundReport) -> list[str]:
+    def scores(number: int, model: ModelFigures) -> list[str]:
         held_out, *further, loss = (
-            BEST * ((criterion, number) == best)
-            + (metric_by(criterion, metric).text(values[number]) if number in values else NONE)
-            for criterion, values in columns.items()
+            BEST * ((criterion, number) == best) + criterion.metric(metric).text(criterion.value(model), NONE)
+            for criterion in shown
         )
-        backdoor = [NONE if model.backdoor is None else f"{model.backdoor:.1%}"] * with_backdoor
-        return [*metric.cells(own.get(number), held_out, model.mean_absolute_error), *further, *backdoor, loss]
+        backdoor = [MEASURES["backdoor"].text(model.backdoor, NONE)] * with_backdoor
+        return [
+            *_metric_columns(report).cells(own.get(number), held_out, model.mean_absolute_error),
+            *further,
+            *backdoor,
+            loss,
+        ]
 
     rows = [["base", *scores(0, report.base), *[NONE] * 3]] if report.base else []
     for row in report.rounds:
@@ -126,7 +141,7 @@ def model_rows(report: Report, time_text: Callable[[float], str], *, with_backdo
     return rows
 
 
-def results_in_words(report: Report) -> list[str]:
+def results_in_words(report: RunReport) -> list[str]:
     """Return lines on the users' own examples, the best round, a last model that is a step back, and the result."""
     metric, things, own = metric_of(report.kind), noun_for_examples(report.kind), report.own_by_round
     lines = [f"ended: {report.reason}"] if report.status == "completed" and report.reason and not report.privacy else []
@@ -144,22 +159,22 @@ def results_in_words(report: Report) -> list[str]:
     values, merits = report.values_by_round(criterion), _merits(report)
     newest = max(values, default=0)
     if 0 in merits and merits[newest] < merits[0]:
-        change = f"{_value_text(report, values[newest])} instead of {metric_by(criterion, metric).text(values[0])}"
+        change = f"{_value_text(report, values[newest])} instead of {criterion.metric(metric).text(values[0])}"
         lines.append(f"on held-out {things}, round {newest} is worse than the base model: {change}")
     if report.final.is_independent:
-        final = {each: getattr(report.final, each.field) for each in (criterion, Criterion())}
-        figures = ", ".join(metric_by(each, metric).named(value) for each, value in final.items() if value is not None)
+        final = {each: each.value(report.final) for each in (criterion, Criterion())}
+        figures = ", ".join(each.metric(metric).named(value) for each, value in final.items() if value is not None)
         lines.append(f"result: {name_of(newest)}, {figures} on {REPORT_HALF}")
     return lines
 
 
-def means_in_words(report: Report) -> str:
+def means_in_words(report: RunReport) -> str:
     """Return a line with the newest model's means over the classes, or "" if it has none."""
     means, where = means_text(report.final), " on that half" * report.final.is_independent
     return means and f"mean over the classes{where}: {means}"
 
 
-def cost_in_words(report: Report) -> str:
+def cost_in_words(report: RunReport) -> str:
     """Return a line such as "cost: 4.2 MB up, 16.8 MB down, 3.1 s in 10 rounds", or "" before the first model."""
     cost, rounds = report.cost, sum(row.megabytes_up is not None for row in report.rounds)
     up, down = (f"{size:.3g}" if size < 100 else f"{size:,.0f}" for size in (cost.megabytes_up, cost.megabytes_down))
@@ -167,19 +182,19 @@ def cost_in_words(report: Report) -> str:
     return f"cost: {up} MB up, {down} MB down, {time}" if rounds else ""
 
 
-def _merits(report: Report) -> dict[int, float]:
+def _merits(report: RunReport) -> dict[int, float]:
     criterion = Criterion.parse(report.best_by)
     sign = 1 if criterion.is_more_better else -1
     return {number: sign * value for number, value in report.values_by_round(criterion).items()}
 
 
-def _value_text(report: Report, value: float) -> str:
+def _value_text(report: RunReport, value: float) -> str:
     """Format a value of the run's criterion, with its name unless that is the accuracy."""
     criterion = Criterion.parse(report.best_by)
-    return metric_of(report.kind).text(value) if criterion == Criterion() else metric_by(criterion).named(value)
+    return metric_of(report.kind).text(value) if criterion == Criterion() else criterion.metric().named(value)
 
 
-def privacy_in_words(report: Report) -> list[str]:
+def privacy_in_words(report: RunReport) -> list[str]:
     """Return the lines on the privacy of a protected run: why it ended early, its figures, and what they promise."""
     if (privacy := report.privacy) is None:
         return []
@@ -188,7 +203,7 @@ def privacy_in_words(report: Report) -> list[str]:
     return [*ended, figures, " ".join(privacy.notes), BLANK_METRICS]
 
 
-def best_in_words(report: Report) -> str:
+def best_in_words(report: RunReport) -> str:
     """Return a text such as "best: round 7, 78.1% on held-out images", or "" without scores.
 
     A run with a stop rule gets the value on the report half.
@@ -197,7 +212,7 @@ def best_in_words(report: Report) -> str:
     best, values = report.best, report.values_by_round(criterion)
     if best is None or not report.compared or best.round not in values:
         return ""
-    if report.final.is_independent and (value := getattr(best, criterion.field)) is not None:
+    if report.final.is_independent and (value := criterion.value(best)) is not None:
         return f"best: {name_of(best.round)}, {_value_text(report, value)} on {REPORT_HALF}"
     quality = f"{_value_text(report, values[best.round])} on held-out {noun_for_examples(report.kind)}"
     return f"best: {name_of(best.round)}, {quality}{choice_note(best.round, _merits(report))}"

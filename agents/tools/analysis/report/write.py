@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.views.user_results import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.photos import Photos
-from fedbus.agents.tools.analysis.report.build import Report
+from fedbus.agents.tools.analysis.report.build import RunReport
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output
@@ -53,7 +53,7 @@ def check_report_outputs(out_dir: Path) -> None:
 
 
 def write_report(
-    report: Report,
+    report: RunReport,
     runs: Sequence[bytes],
     out_dir: Path,
     measured: UserSummary | None = None,

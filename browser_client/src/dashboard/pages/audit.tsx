@@ -3,7 +3,6 @@ import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { fromBase64 } from '../../schemas/bytes';
 import { Audit, type AuditColumn } from '../../schemas/generated/audit';
-import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { useLoaded, useModel, useRunName } from '../context';
 import { asSentence, toDecimals } from '../format';
 import type { OpenRun } from '../model';
@@ -22,7 +21,7 @@ const TITLE = 'What the update reveals';
 export function AuditLink({ run, round, user }: AuditProps): JSX.Element | null {
   const model = useModel();
   const name = useRunName();
-  if (run.playback.view.kind !== DEFAULT_KIND || run.playback.latest('model.published', round) === null) return null;
+  if (!run.playback.view.has.images || run.playback.latest('model.published', round) === null) return null;
   // A token for one run is public, so it opens no updates.
   if (run.feed !== null && (!model.hasRole('train') || model.me!.run !== null)) return null;
   return (

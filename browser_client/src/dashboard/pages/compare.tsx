@@ -6,11 +6,13 @@ import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/
 import { type ClassMeasure, measureOf, valueIn } from '../../runs/criterion';
 import { modelCurve, type XAxis } from '../../runs/curves';
 import { displayName, formatPoints } from '../../runs/details';
+import { duration, formatSeconds } from '../../runs/durations';
+import { privacyText } from '../../runs/privacy';
 import { roundsDone, type RunView } from '../../runs/run_view';
 import { differences, keyOf, settingsOf, shortDigest } from '../../runs/settings_table';
-import { duration, formatSeconds } from '../../runs/durations';
 import { roundSeconds, usualSeconds } from '../../runs/timing';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
+import { MEASURES } from '../../schemas/generated/measures';
 import { CLASS_MEASURES, DEFAULT_CRITERION, FEW } from '../../schemas/generated/results';
 import { runStartOf, useDetails, useModel } from '../context';
 import { capital, changeText, counted, megabytes, percent, roundName, roundsText, toDecimals } from '../format';
@@ -19,7 +21,6 @@ import { isMissing, type OpenRun } from '../model';
 import { AxisChoice, type Curve, LineChart, useCriterion } from '../parts/charts';
 import { MAX_CLASSES } from '../parts/class_measures';
 import { Banner, Card, Heading, Link, markedIn } from '../parts/elements';
-import { privacyText } from '../parts/privacy';
 import { Table, useFirstRows } from '../parts/tables';
 
 /** Maximum number of runs in a comparison, because there are six curve colours that are easy to distinguish. */
@@ -166,9 +167,7 @@ function Comparison({ names, runs }: Compared): JSX.Element {
           )}
         </Card>
       </div>
-      {kinds.every((kind) => metricOf(kind).hasClasses) && (
-        <ByClass names={names} runs={runs} measure={measureOf(criterion)} />
-      )}
+      {views.every(({ has }) => has.classes) && <ByClass names={names} runs={runs} measure={measureOf(criterion)} />}
     </>
   );
 }
@@ -280,6 +279,7 @@ function ByClass({ names, runs, measure }: Compared & { measure: ClassMeasure | 
   const [shown, more] = useFirstRows(classes, MAX_CLASSES, 'classes');
   if (classes.length === 0) return null;
   const title = `${measure === null ? 'Accuracy' : capital(CLASS_MEASURES[measure])} by class`;
+  const plain = measure !== null && MEASURES[measure].unit === 'plain' && metricBy(measure, DEFAULT_KIND);
   const cell = (name: string, at: number): ComponentChildren => {
     const [before, after] = [base, latest].map(
       (model) => model[at]!.find((each) => each.name === name)?.[measure ?? 'recall'] ?? null,
@@ -287,12 +287,12 @@ function ByClass({ names, runs, measure }: Compared & { measure: ClassMeasure | 
     if (before === null || after === null) return '–';
     const { examples } = latest[at]!.find((each) => each.name === name)!;
     if (measure === null && examples < FEW) return changeText(before, after, examples);
-    const [auc, gained] = [metricBy('auc', DEFAULT_KIND), after - before];
+    const gained = after - before;
     return (
       <>
-        {measure === 'auc' ? auc.text(after) : percent(after)}{' '}
+        {plain ? plain.text(after) : percent(after)}{' '}
         <small data-tone={gained > 0 ? 'gain' : gained < 0 ? 'loss' : undefined}>
-          {measure === 'auc' ? auc.change(gained) : formatPoints(100 * gained)}
+          {plain ? plain.change(gained) : formatPoints(100 * gained)}
         </small>
       </>
     );

@@ -138,7 +138,7 @@ function EventDetails({ run, entry, filter }: { run: OpenRun; entry: Entry; filt
         Number {entry.sequence} in the event stream, {exactTime(entry.time)}, published by{' '}
         {entry.source || 'an unknown process'}.
       </p>
-      {entry.type === 'update.submitted' && playback.view.protection !== null && (
+      {entry.type === 'update.submitted' && !playback.view.has.user_figures && (
         <p class="lead">The metrics in this event are placeholders. {BLANK_METRICS}</p>
       )}
       <h3>Caused by</h3>

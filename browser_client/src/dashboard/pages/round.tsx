@@ -1,11 +1,12 @@
 /** One round: how long each stage took and why, the timeline of each user, and rejected updates. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { hasUserPredictions } from '../../runs/contents';
 import { valueIn } from '../../runs/criterion';
+import { formatSeconds } from '../../runs/durations';
 import {
   awaitedHelpers,
   isCounted,
-  isMasked,
   newRoundView,
   type Phase,
   phaseOf,
@@ -15,7 +16,6 @@ import {
 } from '../../runs/round_view';
 import { measuresOwn, ownAccuracyByRound, roundsNeeded } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
-import { formatSeconds } from '../../runs/durations';
 import { computationStart, explainRound, secondsBetween, secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
 import { ageOf, learningRateText, megabytes, quantity, stateOf, toSignificant } from '../format';
@@ -58,7 +58,6 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const metric = metricOf(view.kind);
   const things = thingsOf(view.kind);
   const own = ownAccuracyByRound(view);
-  const isPlain = view.protection === null;
   const further = furtherCriterion(view, round.score ?? undefined);
   const cost = view.cost.rounds.get(number);
   if (view.rounds_planned > 0 && number > roundsNeeded(view)) {
@@ -100,12 +99,11 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           />
         )}
         {measuresOwn(view) && <Figure value={round.mismatched_images} label={`own ${things} misclassified before`} />}
-        {!metric.hasClasses && (
+        {view.has.quantity && (
           <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
         )}
-        {isPlain ? (
-          <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />
-        ) : (
+        {view.has.user_figures && <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />}
+        {view.has.budget && (
           <>
             <Figure
               value={round.privacy === null ? '–' : epsilonText(round.privacy.epsilon)}
@@ -136,7 +134,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
       </div>
       {sections > 3 && (
         <>
-          {isMasked(round) && <HelperSteps view={view} round={round} />}
+          {round.has.helpers.length > 0 && <HelperSteps view={view} round={round} />}
           <RejectedUpdates round={round} />
           <Card title="Users" id="users">
             {round.tasks.size === 0 ? (
@@ -149,7 +147,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
               <Waterfall round={round} version={version} now={now} />
             )}
           </Card>
-          {metric.hasClasses && round.score !== null && (
+          {view.has.classes && round.score !== null && (
             <Card title="Measures by class" id="classes">
               <ClassMeasures run={run} round={number} />
             </Card>
@@ -271,16 +269,16 @@ function Waterfall({ round, version, now }: { round: RoundView; version: number;
           Sort by{' '}
           <select value={order} onChange={(event) => setOrder(event.currentTarget.value as Order)}>
             {Object.keys(ORDERS)
-              .filter((name) => name !== 'longest computation first' || !isMasked(round))
+              .filter((name) => name !== 'longest computation first' || round.has.user_figures)
               .map((name) => (
                 <option key={name}>{name}</option>
               ))}
           </select>
         </label>
         <ul class="key" aria-hidden="true">
-          <li data-part="waited">{isMasked(round) ? 'from the task to its update' : 'waiting for a client'}</li>
-          {!isMasked(round) && round.hasPredictions && <li data-part="predicted">predicting</li>}
-          {!isMasked(round) && <li data-part="trained">training</li>}
+          <li data-part="waited">{round.has.user_figures ? 'waiting for a client' : 'from the task to its update'}</li>
+          {hasUserPredictions(round.has) && <li data-part="predicted">predicting</li>}
+          {round.has.user_figures && <li data-part="trained">training</li>}
           {round.refused + round.rejections > 0 && <li data-part="refused">rejected</li>}
         </ul>
       </div>
@@ -293,7 +291,7 @@ function Waterfall({ round, version, now }: { round: RoundView; version: number;
             task={tasks[at]!}
             from={from}
             to={to}
-            hasTimes={!isMasked(round)}
+            hasTimes={round.has.user_figures}
             link={{ view: 'user', run, round: round.round, user: tasks[at]!.user }}
           />
         )}

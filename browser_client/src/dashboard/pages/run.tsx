@@ -3,6 +3,9 @@ import type { JSX } from 'preact';
 import { bestRound, scoredRounds } from '../../runs/best';
 import { valueIn } from '../../runs/criterion';
 import { displayName } from '../../runs/details';
+import { about, duration, formatSeconds } from '../../runs/durations';
+import { timeLeft } from '../../runs/pace';
+import { absentHelpers } from '../../runs/privacy';
 import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
 import {
   accuracyByRound,
@@ -13,13 +16,8 @@ import {
   roundsNeeded,
   type RunView,
 } from '../../runs/run_view';
-import { about, duration, formatSeconds } from '../../runs/durations';
-import { absentHelpers } from '../../runs/privacy';
-import { timeLeft } from '../../runs/pace';
 import { settingsOf } from '../../runs/settings_table';
 import { roundSeconds } from '../../runs/timing';
-import { DEFAULT_KIND } from '../../schemas/generated/constants';
-import { NEXT_TOKEN } from '../../schemas/generated/results';
 import { runStartOf, useDetails, useManifest, useModel, useRunName, useSections } from '../context';
 import {
   asSentence,
@@ -73,7 +71,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       <Ended view={view} />
       <div class="overview">
         <Headline view={view} details={details} />
-        {view.protection !== null && <Privacy view={view} protection={view.protection} />}
+        <Privacy view={view} />
         {playback.isLive && hasPhotos(run) && <RunPhotos key={name} run={run} />}
         <div class="columns wide-first">
           {sections > 1 && <Curves view={view} />}
@@ -86,12 +84,10 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
           <Rounds view={view} />
           {isCompared && details === null && isLoading && <ReservedCards />}
           <div class="columns">
-            {details !== null && (isCompared || view.status === 'completed') && metricOf(view.kind).hasClasses && (
+            {details !== null && (isCompared || view.status === 'completed') && view.has.classes && (
               <Classes run={run} details={details} />
             )}
-            {details !== null && isCompared && (
-              <Confusion details={details} hasClasses={metricOf(view.kind).hasClasses} />
-            )}
+            {details !== null && isCompared && <Confusion details={details} hasClasses={view.has.classes} />}
           </div>
           {isCompared && <UserResults run={run} details={details} isLoading={isLoading} />}
         </>
@@ -129,7 +125,7 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
     <Heading title={name}>
       <Chip kind={view.status}>{view.status}</Chip>
       {view.simulated !== null && <Chip kind="simulated">simulated</Chip>}
-      {view.protection !== null && <MaskedChip />}
+      {view.has.budget && <MaskedChip />}
       {view.attack !== null && (
         <Chip kind="attack">
           <ExternalText>{view.attack}</ExternalText> by {quantity(view.attackers.size, 'users')}
@@ -149,7 +145,7 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
         )}
       </span>
       <span class="actions">
-        {run.feed !== null && view.kind === DEFAULT_KIND && <Link to={{ view: 'own', first: name }}>Try a photo</Link>}
+        {run.feed !== null && view.has.images && <Link to={{ view: 'own', first: name }}>Try a photo</Link>}
         <Link to={{ view: 'settings', run: name }}>Settings</Link>
         {run.feed !== null && run.playback.isLive && <ManageRun run={run} />}
       </span>
@@ -159,10 +155,10 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
 
 /** Name the model, the data, the source of the labels and the strategy. */
 function Subject({ run }: { run: OpenRun }): JSX.Element {
-  const { kind, users } = run.playback.view;
+  const { kind, users, has } = run.playback.view;
   const { value: manifest } = useManifest(run);
   const settings = settingsOf(runStartOf(run));
-  const classes = metricOf(kind).hasClasses && kind !== NEXT_TOKEN ? manifest?.model.classes : undefined;
+  const classes = has.named_classes ? manifest?.model.classes : undefined;
   const names =
     classes &&
     (classes.length > MAX_NAMED ? `${counted(classes.length)} classes` : shortList(classes.map(displayName), 3));
@@ -291,16 +287,14 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const longest = Math.max(...rounds.map((round) => roundSeconds(round) ?? 0));
   const best = bestRound(view);
   const metric = metricOf(view.kind);
-  const hasBackdoor = (view.base?.backdoor ?? null) !== null;
   const own = ownAccuracyByRound(view);
   const things = thingsOf(view.kind);
-  const { hasClasses } = metric;
-  const isPlain = view.protection === null;
+  const { has } = view;
   const further = furtherCriterion(view, scoredRounds(view).at(-1)?.score);
   const head = [
     'Round',
     further !== null && capital(metricBy(further, view.kind).name),
-    hasClasses
+    has.classes
       ? {
           text: (
             <>
@@ -314,15 +308,15 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
       text: `Own ${things}`,
       title: `Accuracy on the users' own ${things}. The next round measures it.`,
     },
-    !hasClasses && { text: 'Mean error', title: 'Mean absolute error on held-out examples, in the unit of the label' },
-    hasBackdoor && {
+    has.quantity && { text: 'Mean error', title: 'Mean absolute error on held-out examples, in the unit of the label' },
+    has.backdoor && {
       text: 'Backdoor',
       title: 'Images with the patch that the model takes for the target class of the backdoor',
     },
     'Loss',
     'Updates',
     'Rejected',
-    isPlain
+    has.user_figures
       ? { text: 'Trained on', title: 'Examples that training processed, including augmented copies' }
       : 'ε so far',
     { text: 'MB up', title: 'Megabytes that all users together sent' },
@@ -348,14 +342,16 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
         {further !== null && <td>{metricBy(further, view.kind).text(valueIn(round.score, further, view.best_by))}</td>}
         <td>{round.failed ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
         {measuresOwn(view) && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
-        {!hasClasses && <td>{errorText(round.score?.mean_absolute_error)}</td>}
-        {hasBackdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
+        {has.quantity && <td>{errorText(round.score?.mean_absolute_error)}</td>}
+        {has.backdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
         <td>{toDecimals(round.score?.loss ?? null, 3)}</td>
         <td>
           {countedUpdates(round)} / {round.users}
         </td>
         <td data-tone={rejected > 0 ? 'loss' : undefined}>{rejected}</td>
-        <td>{isPlain ? counted(round.trained_images) : round.privacy && epsilonText(round.privacy.epsilon)}</td>
+        <td>
+          {has.user_figures ? counted(round.trained_images) : round.privacy && epsilonText(round.privacy.epsilon)}
+        </td>
         <td>{cost ? megabytes(cost.bytes_up) : NONE}</td>
         <td>{cost ? megabytes(cost.bytes_down) : NONE}</td>
         <td class="time">
@@ -426,7 +422,7 @@ function Clients({ view }: { view: RunView }): JSX.Element {
           )}
         </p>
       ) : (
-        <Table label="Clients" isTall head={['Client', 'Updates', view.protection === null && speed, 'Current tasks']}>
+        <Table label="Clients" isTall head={['Client', 'Updates', view.has.user_figures && speed, 'Current tasks']}>
           {shown.map(({ name, seen, line }) => (
             <tr key={name}>
               <th scope="row">
@@ -436,7 +432,7 @@ function Clients({ view }: { view: RunView }): JSX.Element {
                 </small>
               </th>
               <td>{seen?.updates ?? 0}</td>
-              {view.protection === null && (
+              {view.has.user_figures && (
                 <td>
                   {seen !== undefined && seen.train_s > 0 ? toDecimals(seen.trained_images / seen.train_s, 0) : NONE}
                 </td>

@@ -2,11 +2,11 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ClientLine } from '../../gateway/api';
+import { traitsOf } from '../../runs/contents';
 import { displayName } from '../../runs/details';
 import { duration } from '../../runs/durations';
-import { REGRESSION } from '../../schemas/generated/constants';
 import type { RunLine } from '../../schemas/generated/gateway';
-import { DEFAULT_CRITERION, NEXT_TOKEN } from '../../schemas/generated/results';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { capital, counted, quantity, roundName, shortList } from '../format';
 import { metricBy, metricOf, sharedName, toneOf } from '../metric';
@@ -81,7 +81,7 @@ export function RunsPage(): JSX.Element {
               <li key={run}>
                 <Link to={{ view: 'run', run }}>{run}</Link>{' '}
                 {playback.view.simulated !== null && <Chip kind="simulated">simulated</Chip>}{' '}
-                {playback.view.protection !== null && <MaskedChip />}
+                {playback.view.has.budget && <MaskedChip />}
               </li>
             ))}
           </ul>
@@ -142,7 +142,7 @@ function Line(props: {
           </>
         ) : (
           <>
-            {!metric.hasClasses && accuracy !== null && `${metric.name} `}
+            {traitsOf(kind).quantity && accuracy !== null && `${metric.name} `}
             {metric.text(accuracy)}{' '}
             {gain !== null && <small data-tone={toneOf(metric, gain)}>{metric.change(gain)}</small>}
           </>
@@ -161,10 +161,7 @@ function Line(props: {
 
 /** Say what the model of a run predicts. The text is empty if the gateway has not listed the classes. */
 export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' | 'classes' | 'class_count'>): string {
-  // The classes of these task types are levels and tokens, which say nothing about the data.
-  if (kind === REGRESSION) return 'estimates a quantity';
-  if (kind === NEXT_TOKEN) return 'continues texts';
-  return shortList(classes.map(displayName), classes.length, class_count);
+  return traitsOf(kind).subject || shortList(classes.map(displayName), classes.length, class_count);
 }
 
 function NewRunButton(): JSX.Element | null {

@@ -3,13 +3,13 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { GatewayError, openRuns } from '../../gateway/api';
 import type { ActiveTask, ClientView } from '../../gateway/client';
+import { traitsOf } from '../../runs/contents';
 import { type Checked, integer, record, text } from '../../schemas/checks';
 import type { Participation } from '../../tab/participation';
 import { rememberTraining } from '../../tab/settings';
 import { messageOf } from '../../training/engine';
 import { useLoaded, useModel } from '../context';
 import { byteSize, percent, toDecimals } from '../format';
-import { metricOf } from '../metric';
 import { Banner, Bar, Card, Chip, Figure, Heading, Link, Problem } from '../parts/elements';
 import { FoldingCard } from '../parts/folding_card';
 import { Gallery } from '../parts/gallery';
@@ -162,7 +162,7 @@ export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: b
         classes={classes}
         labels={labels}
         predictions={held.predictions}
-        hasClasses={metricOf(kind).hasClasses}
+        hasClasses={traitsOf(kind).classes}
       />
       <p class="lead">
         {own
@@ -222,7 +222,7 @@ function activityOf(task: ActiveTask | null, download: ClientView['download']): 
   if (task === null) return '';
   if (task.contents === null) return `Downloading the task of ${task.task.user}.`;
   const { exhibit, kind, select } = task.contents;
-  const { hasClasses } = metricOf(kind);
+  const hasClasses = traitsOf(kind).classes;
   if (task.progress === null) return hasClasses ? 'Predicting the classes.' : 'Estimating the labels.';
   // An estimated quantity is neither right nor wrong.
   if (!hasClasses) return 'Training on all examples.';

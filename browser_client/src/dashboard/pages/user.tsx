@@ -1,12 +1,13 @@
 /** One user's task in one round: its examples, the model's predictions, and the training on them. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { hasUserPredictions } from '../../runs/contents';
 import { lossCurve } from '../../runs/curves';
+import { formatSeconds } from '../../runs/durations';
 import { type Entry, fullData, idsOf } from '../../runs/entry';
 import { isCounted, type RoundView, type TaskView } from '../../runs/round_view';
-import { hasPredictions, measuresOwn, type RunView } from '../../runs/run_view';
+import { measuresOwn, type RunView } from '../../runs/run_view';
 import { processedLabel } from '../../runs/settings_table';
-import { formatSeconds } from '../../runs/durations';
 import { median, secondsBetween, secondsWaited } from '../../runs/timing';
 import { parseJson } from '../../schemas/checks';
 import { FROM_IMAGES, TOKENIZER } from '../../schemas/generated/constants';
@@ -20,7 +21,6 @@ import { sliceImages } from '../../training/safetensors';
 import { selectExamples } from '../../training/selection';
 import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections } from '../context';
 import { ageOf, byteSize, counted, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
-import { metricOf } from '../metric';
 import type { OpenRun } from '../model';
 import { LineChart } from '../parts/charts';
 import { Banner, Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
@@ -50,7 +50,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
   const submission = run.playback.latest('update.submitted', assignedIn, user);
   const update = submission && fullData(submission, UpdateSubmitted);
   const state = stateOf(task);
-  const isPlain = view.protection === null;
+  const { has } = view;
   const later = task.submitted_at === null ? laterRound(view, roundNumber, user) : undefined;
   return (
     <>
@@ -84,7 +84,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
           <Link to={{ view: 'user', run: name, round: later.round, user }}>round {later.round}</Link>.
         </p>
       )}
-      {isPlain ? <Metrics run={run} task={task} update={update} /> : <Masked task={task} update={update} />}
+      {has.user_figures ? <Metrics run={run} task={task} update={update} /> : <Masked task={task} update={update} />}
       {isCounted(task) && update?.metrics.own_examples !== true && (
         <AuditLink run={run} round={roundNumber} user={user} />
       )}
@@ -97,12 +97,12 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
         </Card>
       ) : (
         assignment !== null && (
-          <Examples key={assignment.id} run={run} assignment={assignment} update={isPlain ? update : null} />
+          <Examples key={assignment.id} run={run} assignment={assignment} update={has.user_figures ? update : null} />
         )
       )}
       {sections > 1 && (
         <div class="columns">
-          {update !== null && isPlain && <Training update={update} />}
+          {update !== null && has.user_figures && <Training update={update} />}
           {task.norm !== null && <Norm task={task} round={round} />}
         </div>
       )}
@@ -190,17 +190,17 @@ function Examples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmit
   const predictions = update?.metrics.predictions ?? [];
   const trained = new Set(update === null ? [] : selectExamples(predictions, task.labels, spec.select));
   const classes = manifest!.model.classes;
-  const isPlain = run.playback.view.protection === null;
-  const isPredicted = isPlain && hasPredictions(run.playback.view);
+  const { has } = run.playback.view;
+  const isPredicted = hasUserPredictions(has);
   const hasCopies = spec.batch_size === null && exhibit.type === 'images' && spec.augmentations > 0;
   return (
     <Card title="Examples" id="examples">
       <p class="lead">
         {isPredicted && "Each example shows its label, and below it the model's prediction. "}
-        {!isPlain && 'These examples are on the server, so no mask protects them. '}
+        {!has.user_figures && 'These examples are on the server, so no mask protects them. '}
         Clients train on {spec.select === 'all' ? 'all labelled examples' : 'the misclassified examples'}
         {hasCopies && ` and on ${spec.augmentations} augmented copies of each`}
-        {hasCopies && isPlain && `. Select “trained ×${1 + spec.augmentations}” to see them`}.
+        {hasCopies && has.user_figures && `. Select “trained ×${1 + spec.augmentations}” to see them`}.
       </p>
       <Gallery
         run={name}
@@ -209,7 +209,7 @@ function Examples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmit
         classes={classes}
         labels={task.labels}
         predictions={isPredicted ? predictions : null}
-        hasClasses={metricOf(run.playback.view.kind).hasClasses}
+        hasClasses={has.classes}
       >
         {(at) =>
           trained.has(at) &&

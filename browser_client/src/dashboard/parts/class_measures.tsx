@@ -1,9 +1,9 @@
 /** A table of precision, recall, F1 and AUC of one model, for each class and as means. */
 import type { ComponentChildren, JSX } from 'preact';
 import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../runs/class_measures';
-import { MEASURES } from '../../runs/criterion';
+import { CLASS_MEASURE_KEYS } from '../../runs/criterion';
 import { displayName } from '../../runs/details';
-import { CLASS_MEASURES, FEW, NEXT_TOKEN } from '../../schemas/generated/results';
+import { CLASS_MEASURES, FEW } from '../../schemas/generated/results';
 import { useDetails } from '../context';
 import { capital, counted, quantity, toDecimals } from '../format';
 import { metricBy, thingsOf } from '../metric';
@@ -21,7 +21,7 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
   const { value: details, isLoading, problem } = useDetails(run, round || null);
   const classes = details === null ? [] : measuredClasses(details, round === 0 ? 'base' : 'updated');
   const leading = leadingClasses(classes, view);
-  const rare = new Set(view.kind === NEXT_TOKEN ? [] : rareClasses(classes));
+  const rare = new Set(view.has.named_classes ? rareClasses(classes) : []);
   const others = classes.length > MAX_CLASSES ? [...classes].sort((a, b) => b.examples - a.examples) : classes;
   const [shown, more] = useFirstRows([...new Set([...leading, ...others])], MAX_CLASSES, 'classes');
   if (details === null) {
@@ -29,7 +29,7 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
   }
   const things = thingsOf(view.kind);
   const means = meansOf(classes);
-  const measures = MEASURES.filter((measure) => means[measure] !== null);
+  const measures = CLASS_MEASURE_KEYS.filter((measure) => means[measure] !== null);
   const total = classes.reduce((sum, { examples }) => sum + examples, 0);
   const fewest = [...leading].sort((a, b) => a.examples - b.examples)[0];
   const row = (key: number, name: ComponentChildren, examples: number, values: Measures): JSX.Element => (

@@ -40,7 +40,7 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
       before={latest === base ? null : valueOf(base, criterion)}
     />
   );
-  const ofClasses = details !== null && metric.hasClasses ? classFigures(view, details, latest?.round) : [];
+  const ofClasses = details !== null && view.has.classes ? classFigures(view, details, latest?.round) : [];
   const isOrdinary = ofClasses.length === 0 && best_by === DEFAULT_CRITERION && !view.has_stop_rule;
   const isBestEarlier =
     best !== null &&
@@ -62,7 +62,7 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
       {best_by !== DEFAULT_CRITERION && bestFigure}
       {ofClasses}
       {result(DEFAULT_CRITERION)}
-      {!metric.hasClasses && (
+      {view.has.quantity && (
         <Figure value={errorText(latest && resultOf(view, latest).mean_absolute_error)} label="mean absolute error" />
       )}
       {best_by === DEFAULT_CRITERION && bestFigure}
@@ -75,7 +75,7 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
         />
       )}
       <Figure value={roundsText(view)} label="rounds completed" />
-      {isOrdinary && view.protection === null && <Figure value={trained} label="training examples processed" />}
+      {isOrdinary && view.has.user_figures && <Figure value={trained} label="training examples processed" />}
       {ofClasses.length === 0 && (
         <Figure value={usual === null ? NONE : formatSeconds(usual)} label="median round duration" />
       )}

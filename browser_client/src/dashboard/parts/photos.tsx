@@ -4,7 +4,6 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { displayName } from '../../runs/details';
 import { measuresOwn, roundsDone } from '../../runs/run_view';
 import { fromBase64 } from '../../schemas/bytes';
-import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { type Correction, type Photo, Photos } from '../../schemas/generated/photos';
 import { useLoaded, useManifest, useModel, useRunName } from '../context';
 import { asSentence, counted, quantity } from '../format';
@@ -18,7 +17,7 @@ const REFRESH_MS = 10_000;
 const OUTCOMES = { corrected: 'now right', wrong: 'still wrong', lost: 'lost', right: 'still right' };
 
 /** Return true for a run in which clients predict images. */
-export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.kind === DEFAULT_KIND && measuresOwn(view);
+export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.has.images && measuresOwn(view);
 
 /** Show the photos of a report or of the gateway, or the reason why they are missing. */
 export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {

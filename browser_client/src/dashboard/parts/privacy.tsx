@@ -8,7 +8,7 @@ import { secondsBetween } from '../../runs/timing';
 import { OWN_HELPER } from '../../schemas/generated/constants';
 import { BLANK_METRICS } from '../../schemas/generated/events';
 import { counted, NONE, percent, quantity, toDecimals, toSignificant } from '../format';
-import { metricOf, thingsOf } from '../metric';
+import { thingsOf } from '../metric';
 import { Bar, Card, Chip, ExternalText, Figure } from './elements';
 import { Table } from './tables';
 
@@ -22,16 +22,9 @@ export const MaskedChip = (): JSX.Element => (
   </span>
 );
 
-/** Summarise the privacy of any run in a few words, for a comparison. */
-export function privacyText(view: RunView): string {
-  if (view.protection === null) return 'not masked';
-  const { terms, helpers } = view.protection;
-  const spent = terms === null ? 'masked' : terms.epsilon === null ? 'masked, no noise' : `ε ${epsilonSoFar(view)}`;
-  if (view.simulated !== null) return `${spent} (simulated, no protection)`;
-  return helpers.size === 1 && helpers.has(OWN_HELPER) ? `${spent} (the operator can unmask)` : spent;
-}
-
-export function Privacy({ view, protection }: { view: RunView; protection: Protection }): JSX.Element {
+export function Privacy({ view }: { view: RunView }): JSX.Element | null {
+  const { protection } = view;
+  if (protection === null) return null;
   const { terms, min_users } = protection;
   const spent = epsilonSoFar(view);
   const norm = currentRound(view)?.clip_norm ?? null;
@@ -104,7 +97,7 @@ function Helpers({ view, protection }: { view: RunView; protection: Protection }
 /** The two answers of each helper in a round, and the noisy means that the round's sum contains. */
 export function HelperSteps({ view, round }: { view: RunView; round: RoundView }): JSX.Element {
   const awaited = view.finished_at === null ? awaitedHelpers(round) : [];
-  const isChecked = round.checked_at.size === round.helpers.length;
+  const isChecked = round.checked_at.size === round.has.helpers.length;
   const cell = (name: string, times: ReadonlyMap<string, string>, isDue: boolean): JSX.Element => {
     const seconds = secondsBetween(round.closed_at, times.get(name) ?? null);
     const missing = isDue && awaited.includes(name) ? <Chip kind="awaited">awaited</Chip> : NONE;
@@ -119,7 +112,7 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
           {leftOut > 0 && ` The round leaves out ${quantity(leftOut, 'users')} for a bad seal.`}
         </p>
         <Table label="Helpers" head={['Helper', 'Seals checked', 'Sum sent']}>
-          {round.helpers.map((name) => (
+          {round.has.helpers.map((name) => (
             <tr key={name}>
               <th scope="row">
                 <ExternalText>{name}</ExternalText>
@@ -149,7 +142,7 @@ function Means({ view, round: { privacy } }: { view: RunView; round: RoundView }
       </p>
       {means !== null && (
         <dl class="figures small">
-          {metricOf(view.kind).hasClasses && (
+          {view.has.classes && (
             <Figure value={percent(means.accuracy)} label={`accuracy on own ${thingsOf(view.kind)} before`} />
           )}
           <Figure value={toDecimals(means.loss, 1)} label="last training loss" />

@@ -8,7 +8,6 @@ import { needsMeasurement, summaryOf, userResults } from '../../runs/user_result
 import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/generated/results';
 import { type Loadable, useLoaded, useRunName } from '../context';
 import { counted, percent, quantity, signedPoints } from '../format';
-import { metricOf } from '../metric';
 import type { OpenRun } from '../model';
 import { AccuracyRow, GotBetter } from './classes';
 import { Card, ExternalText, Link, ReservedCards } from './elements';
@@ -61,7 +60,7 @@ export function UserResults(props: Props): JSX.Element | null {
   const { value: summary, isLoading } = useSummary(props);
   if (summary === null) {
     if (needsMeasurement(run.playback.entries)) return <NotMeasured />;
-    return isLoading && metricOf(run.playback.view.kind).hasClasses ? <ReservedCards /> : null;
+    return isLoading && run.playback.view.has.classes ? <ReservedCards /> : null;
   }
   return (
     <div class="columns">

@@ -10,9 +10,9 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.views.metric import ACCURACY
+from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.analysis.tables import as_frame
+from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.experiments.comparison import Comparison
 from fedbus.agents.tools.experiments.measures import Measure
 from fedbus.agents.tools.experiments.results import SweepResults, text_table

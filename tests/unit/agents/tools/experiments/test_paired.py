@@ -8,16 +8,10 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from fedbus.agents.core.views.metric import ACCURACY, R2
+from fedbus.agents.core.schemas.measures import ACCURACY, R2
 from fedbus.agents.tools.experiments.measures import FINAL, LOSS, PLAIN, POINTS
-from fedbus.agents.tools.experiments.paired import (
-    column_texts,
-    detectable,
-    interval_text,
-    paired_difference,
-    pairs_to_detect,
-    verdict,
-)
+from fedbus.agents.tools.experiments.paired import detectable, paired_difference, pairs_to_detect
+from fedbus.agents.tools.experiments.paired_text import column_texts, interval_text, verdict_text
 
 
 @pytest.mark.parametrize("seeds", [3, 4, 10, 1_000, 1_500_000])
@@ -58,17 +52,17 @@ def test_the_named_number_of_seeds_detects_the_difference_with_a_power_of_80_per
 
 def test_a_clear_difference_is_stated_with_its_interval():
     difference = paired_difference([0.70, 0.71, 0.72], [0.712, 0.723, 0.731])
-    assert verdict(difference, FINAL, ACCURACY) == "B is better by 1.2 points (1.0 to 1.4)"
+    assert verdict_text(difference, FINAL, ACCURACY) == "B is better by 1.2 points (1.0 to 1.4)"
     assert interval_text(difference, POINTS) == "+1.2 points (95% interval +1.0 to +1.4)"
     swapped = paired_difference([0.712, 0.723, 0.731], [0.70, 0.71, 0.72])
-    assert verdict(swapped, FINAL, ACCURACY) == "A is better by 1.2 points (1.0 to 1.4)"
+    assert verdict_text(swapped, FINAL, ACCURACY) == "A is better by 1.2 points (1.0 to 1.4)"
 
 
 def test_rounding_errors_are_no_difference():
     difference = paired_difference([0.1, 0.3, 0.5], [0.3, 0.1, 0.5 + 1e-16])
     assert interval_text(difference, POINTS).startswith("0.0 points (95%")
     two = paired_difference([0.1, 0.3], [0.3, 0.1])
-    assert verdict(two, FINAL, ACCURACY).startswith("the mean difference is 0, but no interval")
+    assert verdict_text(two, FINAL, ACCURACY).startswith("the mean difference is 0, but no interval")
 
 
 def test_a_column_has_one_precision():
@@ -80,15 +74,17 @@ def test_a_column_has_one_precision():
 
 def test_a_lower_loss_is_better():
     difference = paired_difference([0.50, 0.51, 0.52], [0.40, 0.41, 0.43])
-    assert verdict(difference, LOSS, ACCURACY).startswith("B is better by 0.097 (")
+    assert verdict_text(difference, LOSS, ACCURACY).startswith("B is better by 0.097 (")
 
 
 def test_without_a_difference_the_sentence_says_how_many_seeds_would_show_one():
     difference = paired_difference([0.70, 0.71, 0.72, 0.70], [0.71, 0.70, 0.73, 0.69])
     seeds = pairs_to_detect(0.005, difference.deviation)
-    assert verdict(difference, FINAL, ACCURACY) == f"no difference shown; about {seeds} seeds would detect 0.5 points"
-    assert verdict(difference, FINAL, R2).endswith("would detect 0.010")
-    assert verdict(
+    assert (
+        verdict_text(difference, FINAL, ACCURACY) == f"no difference shown; about {seeds} seeds would detect 0.5 points"
+    )
+    assert verdict_text(difference, FINAL, R2).endswith("would detect 0.010")
+    assert verdict_text(
         difference, FINAL, ACCURACY, detect=0.5
     ) == "no difference shown; 4 seeds detect differences from " + (
         f"{100 * detectable(difference.deviation, 4):.1f} points"
@@ -98,14 +94,14 @@ def test_without_a_difference_the_sentence_says_how_many_seeds_would_show_one():
 def test_fewer_than_three_seeds_give_no_interval():
     difference = paired_difference([0.7, 0.7], [0.8, 0.7])
     assert difference.low is None
-    assert "no interval is possible with fewer than 3 seeds" in verdict(difference, FINAL, ACCURACY)
+    assert "no interval is possible with fewer than 3 seeds" in verdict_text(difference, FINAL, ACCURACY)
 
 
 def test_equal_results_differ_by_exactly_zero():
     same = [0.7, 0.8, 0.9]
-    assert "exactly 0" in verdict(paired_difference(same, same), FINAL, ACCURACY)
+    assert "exactly 0" in verdict_text(paired_difference(same, same), FINAL, ACCURACY)
 
 
 def test_a_difference_below_a_tenth_of_a_point_is_not_shown_as_zero():
     difference = paired_difference([0.7, 0.7, 0.7], [0.70004, 0.70004, 0.70005])
-    assert verdict(difference, FINAL, ACCURACY).startswith("B is better by 0.004 points")
+    assert verdict_text(difference, FINAL, ACCURACY).startswith("B is better by 0.004 points")

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.tools.analysis.tables import ResultTable, as_csv, as_frame, as_pandas, as_polars
+from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv, as_frame, as_pandas, as_polars
 from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.experiment_display import print_table

@@ -14,7 +14,7 @@ from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, UpdateSubmitted
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report import (
-    Report,
+    RunReport,
     best_in_words,
     build_report,
     results_in_words,
@@ -32,7 +32,7 @@ def report_of(**options: bool | int):
     return report_on(stream, details)
 
 
-def report_on(stream: Stream, details: dict[str, Any], **clients: int) -> Report:
+def report_on(stream: Stream, details: dict[str, Any], **clients: int) -> RunReport:
     """Return the report of the stream's run. ``clients`` are the numbers of started clients, if known."""
     view = RunView.of(stream.events)
     newest = view.newest_evaluation

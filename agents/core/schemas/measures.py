@@ -1,0 +1,145 @@
+"""Declare the measures of a model, such as accuracy and F1. Each is a field of ``ModelFigures``.
+
+Events, reports, tables, exports, experiments, ``best_by`` and the dashboard follow from these fields. A measure with a
+``formula`` needs no other code. One that each class has also needs a field in ``ClassMeasures`` and ``ClassReport``,
+which are stored formats, and its formula in ``browser_client/src/runs/class_measures.ts``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Annotated, Any, Literal, NamedTuple
+
+from fedbus.bus.schemas.values import Frozen, optional
+
+
+class Counts(NamedTuple):
+    """For each class, the numbers of its correct predictions, of its examples, and of all its predictions."""
+
+    correct: Sequence[int]
+    true: Sequence[int]
+    predicted: Sequence[int]
+
+
+@dataclass(frozen=True)
+class Measure:
+    """What a measure is called, how it is written and computed, and which runs have it.
+
+    Attributes:
+        name: its name in texts.
+        unit: ``percent`` for a fraction of 1, ``label`` for the unit of the label, or else ``plain``.
+        needs: the field of ``RunContents`` that is true for the runs with this measure. None: all runs have it.
+        is_criterion: whether it can select the best round and compare runs.
+        formula: computes it for a classifier.
+        is_per_class: whether each class has one. That of the model is their unweighted mean.
+        class_formula: computes it from the three counts of a class that has examples.
+        key: its name for programs, which is that of its field.
+    """
+
+    name: str
+    unit: Literal["percent", "plain", "label"] = "percent"
+    needs: Literal["classes", "quantity", "backdoor"] | None = "classes"
+    is_more_better: bool = True
+    is_criterion: bool = True
+    formula: Callable[[Counts], float] | None = None
+    is_per_class: bool = False
+    class_formula: Callable[[int, int, int], float] | None = None
+    key: str = ""
+
+    @property
+    def is_percentage(self) -> bool:
+        """Whether values are shown as percentages, and changes in percentage points."""
+        return self.unit == "percent"
+
+    def text(self, value: float | None, missing: str = "") -> str:
+        """Format a value, such as "74.2%" or "0.742". In the unit of the label, it has three significant digits."""
+        if value is None:
+            return missing
+        if self.unit == "label":
+            return f"{float(f'{value:.3g}'):.15g}"
+        return f"{value:.1%}" if self.is_percentage else f"{value:.3f}"
+
+    def change(self, difference: float) -> str:
+        """Format the difference between two values, such as "+3.1 points" or "+0.031"."""
+        if self.is_percentage:
+            return f"{100 * difference:+.1f} points"
+        return f"{'-' if difference < 0 else '+'}{self.text(abs(difference))}"
+
+    def named(self, value: float | None) -> str:
+        """Return name and value, such as "accuracy 74.2%"."""
+        return f"{self.name} {self.text(value, 'unknown')}"
+
+
+def _per_class(name: str, formula: Callable[[int, int, int], float]) -> Measure:
+    return Measure(name, is_per_class=True, class_formula=formula)
+
+
+def _mean(what: str) -> Any:
+    text = f"{what}: unweighted mean over the classes with examples. Null for a quantity, and from earlier versions"
+    return optional(None, text, ge=0, le=1)
+
+
+Value = float | None
+
+
+class ModelFigures(Frozen):
+    """The measures of a model on held-out examples. They are null until it was evaluated.
+
+    For a model that estimates a quantity, ``accuracy`` holds R².
+    """
+
+    accuracy: Annotated[Value, Measure("accuracy", needs=None, formula=lambda n: sum(n.correct) / sum(n.true))] = None
+    loss: Annotated[Value, Measure("loss", "plain", needs=None, is_more_better=False)] = None
+    mean_absolute_error: Annotated[
+        Value, Measure("mean error", "label", needs="quantity", is_more_better=False, is_criterion=False)
+    ] = optional(None, "only if the label is a quantity: mean absolute error in its unit", ge=0)
+    backdoor: Annotated[Value, Measure("backdoor", needs="backdoor", is_more_better=False, is_criterion=False)] = (
+        optional(
+            None,
+            "only in runs with a backdoor: fraction of the held-out images of other classes that the model "
+            "takes for the target class if they have the patch",
+            ge=0,
+            le=1,
+        )
+    )
+    precision: Annotated[Value, _per_class("precision", lambda hits, _, said: hits / max(said, 1))] = _mean("precision")
+    recall: Annotated[Value, _per_class("recall", lambda hits, true, _: hits / true)] = _mean("recall")
+    f1: Annotated[Value, _per_class("F1", lambda hits, true, said: 2 * hits / (true + said))] = _mean("F1")
+    auc: Annotated[Value, Measure("AUC", "plain", is_per_class=True)] = _mean(
+        "area under the ROC curve, one against the rest"
+    )
+    of_class: Value = optional(
+        None, "only if best_by names a class that has examples: the value of that measure for it", ge=0, le=1
+    )
+
+    @property
+    def value(self) -> Value:
+        """The value of ``metric``."""
+        return self.accuracy
+
+    @property
+    def metric(self) -> Measure:
+        """The main measure, for readers that do not know the task type: accuracy or R²."""
+        return ACCURACY if self.mean_absolute_error is None else R2
+
+    def figures(self) -> dict[str, Any]:
+        """Return the fields of ``ModelFigures``. R² has its sign."""
+        return {key: getattr(self, key) for key in ModelFigures.model_fields} | {ACCURACY.key: self.value}
+
+    def side_measures(self) -> dict[Measure, float]:
+        """Return the known measures that are no criteria, such as the mean error. Texts show them before the loss."""
+        values = {each: getattr(self, key) for key, each in MEASURES.items() if not each.is_criterion}
+        return {each: value for each, value in values.items() if value is not None}
+
+
+MEASURES = {
+    key: replace(each, key=key)
+    for key, field in ModelFigures.model_fields.items()
+    for each in field.metadata
+    if isinstance(each, Measure)
+}
+"""All measures by their keys."""
+ACCURACY, MEAN_ERROR = MEASURES["accuracy"], MEASURES["mean_absolute_error"]
+R2 = Measure("R²", "plain", needs="quantity", key="r2")
+"""Takes the place of the accuracy for a quantity."""

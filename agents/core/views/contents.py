@@ -1,0 +1,58 @@
+"""Say what a run has, so that tables, reports and displays need not know the kinds of runs.
+
+``browser_client/src/runs/contents.ts`` does the same for the dashboard. ``tests/vectors/run_views.json`` has the
+expected results for both.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fedbus.agents.core.learning.task_types import TaskTraits, traits_of
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
+
+
+@dataclass(frozen=True)
+class RunContents(TaskTraits):
+    """What a run has, besides the traits of its task type. Views call it ``has``.
+
+    Attributes:
+        labels: the server has the labels of the users' examples.
+        held_out: the server has held-out examples.
+        predictions: clients predict their examples before they train. A simulation can skip that.
+        user_figures: each update tells its predictions, losses, counts and times. A masked update does not.
+        budget: rounds spend a privacy budget, and tell noisy means over their users.
+        helpers: the names of the helpers, whose answers each round needs.
+        backdoor: evaluations measure the backdoor of an attack.
+    """
+
+    labels: bool = True
+    held_out: bool = True
+    predictions: bool = True
+    user_figures: bool = True
+    budget: bool = False
+    helpers: tuple[str, ...] = ()
+    backdoor: bool = False
+
+    @property
+    def user_predictions(self) -> bool:
+        """Whether the server learns what the model predicts for each user's examples."""
+        return self.predictions and self.user_figures
+
+
+BEFORE_START = RunContents(**vars(traits_of(DEFAULT_KIND)))
+"""What a view assumes until it has ``run.started``."""
+
+
+def contents_of(started: RunStarted) -> RunContents:
+    """Return what the run with this start has."""
+    config, protection = started.config, started.config.protection
+    return RunContents(
+        **vars(traits_of(config.kind)),
+        predictions=started.simulated is None or started.simulated.has_predictions,
+        user_figures=protection is None,
+        budget=protection is not None,
+        helpers=protection.helpers if protection else (),
+        backdoor=config.attack is not None and config.attack.kind == "backdoor",
+    )

@@ -1,0 +1,73 @@
+"""Convert a table of typed values to a data frame or to CSV."""
+
+from __future__ import annotations
+
+import csv
+import importlib.util
+import io
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from fedbus.bus.process.installation import PackageMissingError, install_command, package
+
+_FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")
+"""First characters of texts that a spreadsheet would read as a formula."""
+
+
+class ResultTable(NamedTuple):
+    """Rows, and the Python type of each column. Any value may be ``None``."""
+
+    columns: dict[str, type]
+    rows: Sequence[tuple[Any, ...]]
+
+
+def as_frame(table: ResultTable) -> Any:
+    """Return the table as a data frame of pandas, which fedbus requires. If it was removed, polars takes its place."""
+    for library, convert in (("pandas", as_pandas), ("polars", as_polars)):
+        if importlib.util.find_spec(library) is not None:
+            return convert(table)
+    raise PackageMissingError("tables need pandas or polars", hint=install_command("pandas"))
+
+
+def as_pandas(table: ResultTable) -> Any:
+    """Return the table as a ``pandas.DataFrame``."""
+    pandas = package("pandas", "pandas")
+    types = {float: "float64", int: "int64", datetime: "datetime64[us, UTC]"}
+    columns = zip(*table.rows, strict=True) if table.rows else [()] * len(table.columns)
+    return pandas.DataFrame(
+        {
+            # Only the type with a capital letter can hold missing integers.
+            name: pandas.Series(list(values), dtype="Int64" if kind is int and None in values else types.get(kind))
+            for (name, kind), values in zip(table.columns.items(), columns, strict=True)
+        }
+    )
+
+
+def as_polars(table: ResultTable) -> Any:
+    """Return the table as a ``polars.DataFrame``."""
+    polars = package("polars", "fedbus[parquet]")
+    schema = {name: polars.Datetime("us", "UTC") if kind is datetime else kind for name, kind in table.columns.items()}
+    return polars.DataFrame(table.rows, schema=schema, orient="row")
+
+
+def as_csv(table: ResultTable) -> str:
+    """Return the table as CSV with a header. Missing values are empty, and times are UTC in ISO 8601.
+
+    An apostrophe precedes texts that a spreadsheet would read as a formula.
+    """
+    text = io.StringIO(newline="")
+    writer = csv.writer(text, lineterminator="\n")
+    writer.writerows(map(_csv_cell, row) for row in (table.columns, *table.rows))
+    return text.getvalue()
+
+
+def _csv_cell(cell: Any) -> Any:
+    if isinstance(cell, datetime):
+        return cell.isoformat()
+    if isinstance(cell, str) and cell.startswith(_FORMULA_STARTS):
+        try:
+            float(cell)
+        except ValueError:
+            return f"'{cell}"
+    return cell

@@ -1,0 +1,38 @@
+/** Turns the result of a task into what leaves the device: a plain update or a masked one. */
+import type { Terms } from '../privacy/policy';
+import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
+import { encodeUpdate, withState } from './encoding';
+import { withoutExampleData } from './own_examples';
+import type { TaskResult } from './task';
+
+interface Upload {
+  readonly bytes: Uint8Array<ArrayBuffer>;
+  readonly metrics: UpdateMetrics;
+  readonly seals?: readonly string[];
+}
+
+export interface Packing {
+  /** The terms that the helpers have signed, or null in a plain run. */
+  readonly terms: Terms | null;
+  /** Return the upload. `isOwn` says that the task has trained on the person's own examples. */
+  pack(result: TaskResult, isOwn: boolean): Promise<Upload>;
+}
+
+/** Choose the packing of a task. Throws RefusalError if the helpers' statements are wrong or do not fit the task. */
+export const packingOf = async (task: Task, spec: TaskSpec): Promise<Packing> =>
+  spec.protection === null ? plain(task, spec) : masked(task, spec, spec.protection.clip_norm);
+
+const plain = (task: Task, { encoding }: TaskSpec): Packing => ({
+  terms: null,
+  pack: async ({ delta, state, metrics }, isOwn) => ({
+    bytes: withState(encodeUpdate(delta, encoding), state),
+    metrics: isOwn ? withoutExampleData(metrics, task) : metrics,
+  }),
+});
+
+async function masked(task: Task, spec: TaskSpec, clipNorm: number): Promise<Packing> {
+  // Only protected runs load the libraries for signatures and seals.
+  const terms = (await import('../privacy/statements')).termsOfTask(task, spec);
+  const { maskUpdate } = await import('../privacy/masked_upload');
+  return { terms, pack: (result) => maskUpdate(result, clipNorm, task, terms.helpers) };
+}
