@@ -21,10 +21,10 @@ from transformers import ViTConfig, ViTForImageClassification
 from transformers.utils.logging import disable_progress_bar
 
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.artifacts.model_input import class_settings
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
 from fedbus.data.fashion_mnist import CLASSES, DEFAULT_SOURCE, load_split

@@ -1,9 +1,11 @@
-"""Names of the inputs and outputs of the ONNX graphs in artifacts and in exported models.
+"""Name the inputs, outputs and parameters of the ONNX graphs in artifacts and in exported models.
 
 ``browser_client/src/training/step_engine.ts`` uses the same names for the backbone, the prediction and the step.
 """
 
 from __future__ import annotations
+
+import re
 
 INPUTS = "inputs"
 """Input of the frozen backbone: the model's inputs, float32 [n, ...]."""
@@ -24,8 +26,6 @@ LOSS = "loss"
 OUTPUTS = "outputs"
 NEW_PARAMETERS = "new_parameters"
 NEW_STATE = "new_state"
-
-
 PIXELS = "pixel_values"
 """Input of an image model for onnxruntime's training build, and of an exported one: float32 [n, C, H, W]."""
 ACTIVATIONS = "activations"
@@ -35,3 +35,16 @@ LABELS = "labels"
 LOGITS = "logits"
 QUANTITY = "quantity"
 """Output of an exported model that estimates a quantity, in its own unit: float32 [n]."""
+# Parts that peft's wrapper modules add to parameter names.
+_WRAPPING = re.compile(r"base_model\.model\.|base_layer\.|modules_to_save\.default\.|(?<=lora_[AB]\.)default\.")
+LEARNING_RATE_INITIALIZER = "fedbus.learning_rate"
+
+
+def plain_name(name: str) -> str:
+    """Return a parameter's name without the parts that peft's wrapper modules add."""
+    return _WRAPPING.sub("", name)
+
+
+def exported_name(name: str) -> str:
+    """Return the `plain_name` of a tensor in a graph of a `TrainableModel`."""
+    return plain_name(name.removeprefix("wrapped."))

@@ -21,7 +21,7 @@ from fedbus.data.dataset import DatasetManifest, ExampleFormat
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing, as_size
-from fedbus.data.images.processors import EXAMPLE, FILE_NAME, TIMM, ImageSteps, steps_of
+from fedbus.data.image_processors import EXAMPLE, FILE_NAME, TIMM, ImageSteps, steps_of
 
 RESIZING = "resizing"
 """Key in the manifest's `base` of how the images of the model are resized."""

@@ -1,17 +1,13 @@
 """Collect all parameters of a trained model: the frozen ones from the artifacts and the trained ones from a run.
 
-The frozen ones are in safetensors files, or in a checkpoint of onnxruntime's training API, which this module reads
-without the training build. It also merges LoRA into the parameters, and converts their names to those of files for
-Hugging Face transformers. A *role*, such as ``predict``, is the key of a file in the manifest.
+A *role*, such as ``predict``, is the key of a file in the manifest.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from struct import error as OutsideError
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,6 +17,7 @@ from safetensors.numpy import load_file
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import FOLDED, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.options import LORA_SCALE
+from fedbus.artifacts.ort_training.checkpoint import EXPORT_ROLES, read_checkpoint
 
 Weights = dict[str, NDArray[np.float32]]
 """Parameters by their names in the artifacts' graphs."""
@@ -42,14 +39,6 @@ _HUB_NAMES = (
     (".mlp.fc1.", ".intermediate.dense."),
     (".mlp.fc2.", ".output.dense."),
 )
-# A checkpoint is a FlatBuffer:
-# https://github.com/microsoft/onnxruntime/blob/v1.19.2/onnxruntime/core/flatbuffers/schema.
-# The vtable offset of a field is 4 + 2 * its position in the schema.
-_IDENTIFIER = b"ODTC"
-_MODULE_STATE = 6
-_TRAINABLE_TENSORS, _FROZEN_TENSORS = 4, 6
-_NAME, _DIMS, _DATA_TYPE, _RAW_DATA = 4, 8, 10, 12
-_FLOAT = 1
 
 
 def whole_model(manifest: ArtifactManifest) -> tuple[str, ...]:
@@ -59,8 +48,8 @@ def whole_model(manifest: ArtifactManifest) -> tuple[str, ...]:
         ModelExportError: the artifacts do not contain these files.
     """
     roles = manifest.files.keys()
-    if roles >= {"eval_model", "checkpoint"}:
-        return "eval_model", "checkpoint"
+    if roles >= set(EXPORT_ROLES):
+        return EXPORT_ROLES
     if "predict" not in roles:
         raise ModelExportError(f"the artifacts {manifest.name!r} contain no graph of the full model")
     prefix = "exact_prefix" if "exact_prefix" in roles else "prefix"
@@ -77,20 +66,15 @@ def read_weights(manifest: ArtifactManifest, files: Mapping[str, Path], trained:
     """
     if trained.shape != (manifest.trainable_count,):
         raise ModelExportError(f"{trained.size} parameters were given, but the model trains {manifest.trainable_count}")
-    if "checkpoint" in files:
-        weights = read_checkpoint(files["checkpoint"])
-    else:
-        weights = {
-            name: value for role in _FROZEN if role in files for name, value in _read_frozen(files[role]).items()
-        }
+    weights = read_checkpoint(files["checkpoint"]) if "checkpoint" in files else _read_frozen(files)
     for tensor in manifest.trainable:
         weights[tensor.name] = trained[tensor.span].reshape(tensor.shape).astype(np.float32)
     return weights
 
 
-def _read_frozen(path: Path) -> Weights:
+def _read_frozen(files: Mapping[str, Path]) -> Weights:
     try:
-        return dict(load_file(path))
+        return {name: value for role in _FROZEN if role in files for name, value in load_file(files[role]).items()}
     except (OSError, SafetensorError) as error:
         raise ModelExportError(f"the weights cannot be read: {error}", hint="build the artifacts again") from None
 
@@ -159,56 +143,3 @@ def _hub_name(name: str) -> str:
     for model_name, saved_name in _HUB_NAMES:
         name = name.replace(model_name, saved_name)
     return name
-
-
-def read_checkpoint(path: Path) -> dict[str, NDArray[np.float32]]:
-    """Return all parameters by name, the trainable ones first.
-
-    Raises:
-        ModelExportError: the file is missing, damaged or not a checkpoint, or a parameter is not float32.
-    """
-    # Imported here, so that it is loaded only when a checkpoint is read.
-    from flatbuffers.table import Table
-
-    try:
-        content = path.read_bytes()
-        if content[4:8] != _IDENTIFIER:
-            raise ValueError("the file identifier is missing")
-        state = _inner(Table(content, int.from_bytes(content[:4], "little")), _MODULE_STATE)
-        return dict(
-            _tensor(table) for vector in (_TRAINABLE_TENSORS, _FROZEN_TENSORS) for table in _tables(state, vector)
-        )
-    except (OSError, ValueError, TypeError, OutsideError) as error:
-        raise ModelExportError(f"the checkpoint cannot be read: {error}", hint="build the artifacts again") from None
-
-
-def _field_offset(table: Any, field: int) -> int:
-    offset: int = table.Offset(field)
-    if not offset:
-        raise ValueError(f"a table has no field {field}")
-    return offset
-
-
-def _inner(table: Any, field: int) -> Any:
-    return type(table)(table.Bytes, table.Indirect(table.Pos + _field_offset(table, field)))
-
-
-def _tables(table: Any, field: int) -> Iterator[Any]:
-    """Yield the tables of a vector. FlatBuffers omits empty vectors, so a missing field yields nothing."""
-    offset = table.Offset(field)
-    if offset:
-        start = table.Vector(offset)
-        for index in range(table.VectorLen(offset)):
-            yield type(table)(table.Bytes, table.Indirect(start + 4 * index))
-
-
-def _tensor(table: Any) -> tuple[str, NDArray[np.float32]]:
-    from flatbuffers.number_types import Int32Flags, Int64Flags, Uint8Flags
-
-    name = table.String(table.Pos + _field_offset(table, _NAME)).decode()
-    if table.Get(Int32Flags, table.Pos + _field_offset(table, _DATA_TYPE)) != _FLOAT:
-        raise ValueError(f"{name} is not float32")
-    dims = table.GetVectorAsNumpy(Int64Flags, _field_offset(table, _DIMS)) if table.Offset(_DIMS) else ()
-    values = table.GetVectorAsNumpy(Uint8Flags, _field_offset(table, _RAW_DATA)).view("<f4")
-    # astype copies. A view would keep the whole file in memory.
-    return name, values.reshape(tuple(dims)).astype(np.float32)

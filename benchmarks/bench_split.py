@@ -15,8 +15,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from benchmarks.common import OUT, report
-from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, artifact_paths, load_manifest
+from fedbus.artifacts.ort_training.engine import NativeTrainer
 
 IMAGES, MISMATCHES, BATCH, EPOCHS = 20, 10, 7, 3
 

@@ -16,9 +16,8 @@ import torch
 from numpy.typing import NDArray
 
 from fedbus.artifacts.building.diagnosis import user_location
-from fedbus.artifacts.building.folder import describe_files, path_of, staging
+from fedbus.artifacts.building.folder import FILES, describe_files, path_of, staging
 from fedbus.artifacts.building.outputs import Loss, prepare_loss, takes_logits
-from fedbus.artifacts.building.self_check import check_training_files
 from fedbus.artifacts.building.step.files import Parts, describe_norms, estimate_memory, split_model, write_step
 from fedbus.artifacts.building.step.float16 import write_float16
 from fedbus.artifacts.building.step.parity_check import (
@@ -33,11 +32,9 @@ from fedbus.artifacts.building.step.parity_check import (
 from fedbus.artifacts.building.step.trace import cross_entropy
 from fedbus.artifacts.building.step.vit import write_vit
 from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
-from fedbus.artifacts.building.training_files import can_train, write_training_files
-from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError, ExportError, SelfCheckError
-from fedbus.artifacts.graph_names import LABELS, LOGITS, LOSS, PIXELS
+from fedbus.artifacts.graph_names import LABELS, LEARNING_RATE_INITIALIZER, LOGITS, LOSS, PIXELS
 from fedbus.artifacts.manifest import (
     MANIFEST_NAME,
     MAX_NAME,
@@ -57,6 +54,8 @@ from fedbus.artifacts.manifest import (
 )
 from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, quantity_in
 from fedbus.artifacts.options import BuildOptions, check_options, options_for, parse_mode
+from fedbus.artifacts.ort_training.building.files import wants_training_files, write_training_files
+from fedbus.artifacts.ort_training.building.self_check import check_training_files
 from fedbus.artifacts.progress import Stage, repeating
 from fedbus.artifacts.quantities import standardised_levels
 
@@ -153,9 +152,10 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         # written first, and the files of the other engines use the same order.
         trained = {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
         backbone = None
-        if ORT_TRAINING in options.engines and can_train(base.module, options, base.loss):
+        if wants_training_files(base.module, options, base.loss):
             stage("deriving the gradient for onnxruntime's training build")
-            trained, backbone = write_training_files(folder, model, example, options)
+            paths = {role: path_of(folder, role) for role in FILES}
+            trained, backbone = write_training_files(paths, model, dict(model.plain_parameters()), example, options)
         stage("exporting the model's graph")
         parts = split_model(model, list(trained), example)
         if parts.statistics:
@@ -269,8 +269,8 @@ def _check_against_torch(
     errors: dict[str, float] = {}
     weak_spots: list[str] = []
     if ORT_TRAINING in manifest.engines:
-        agreement = check_training_files(manifest, artifact_paths(manifest, folder), model, options)
-        errors = {"max_gradient_error": agreement.gradient, "max_logit_error": agreement.logit}
+        named = dict(model.plain_parameters())
+        errors = check_training_files(manifest, artifact_paths(manifest, folder), model, named, options)
     if STEP in manifest.engines:
         order = [tensor.name for tensor in manifest.trainable]
         steps = TorchSteps(model, order, loss, options, inputs)

@@ -15,6 +15,7 @@ import torch
 
 from fedbus.artifacts.building.outputs import OutputForm, output_form
 from fedbus.artifacts.errors import TrainModeError
+from fedbus.artifacts.graph_names import plain_name
 from fedbus.artifacts.manifest import FOLDED
 from fedbus.artifacts.options import LORA_SCALE, TrainMode
 from fedbus.data.wording import first_of
@@ -22,8 +23,6 @@ from fedbus.data.wording import first_of
 _LEVELS = f"{FOLDED}levels"
 _LAST_LAYERS = ("head", "head-weight", "last", "lora")
 """Kinds of modes that depend on which layers a model uses last."""
-# Parts that peft's wrapper modules add to parameter names.
-_WRAPPING = re.compile(r"base_model\.model\.|base_layer\.|modules_to_save\.default\.|(?<=lora_[AB]\.)default\.")
 
 
 class TrainableModel(torch.nn.Module):
@@ -119,16 +118,6 @@ def _logits_of(outputs: Any) -> torch.Tensor:
         outputs = outputs[0]
     logits: torch.Tensor = outputs
     return logits
-
-
-def plain_name(name: str) -> str:
-    """Return a parameter's name without the parts that peft's wrapper modules add."""
-    return _WRAPPING.sub("", name)
-
-
-def exported_name(name: str) -> str:
-    """Return the `plain_name` of a tensor in a graph of a `TrainableModel`."""
-    return plain_name(name.removeprefix("wrapped."))
 
 
 def count_fixed_norms(model: torch.nn.Module) -> int:

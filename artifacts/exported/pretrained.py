@@ -22,7 +22,7 @@ from fedbus.artifacts.weights import Weights, complete_weights, merge_lora, save
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing
-from fedbus.data.images.processors import PLAIN, steps_of
+from fedbus.data.image_processors import PLAIN, steps_of
 from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import markdown_text, some_of
 

@@ -23,7 +23,7 @@ from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.data.class_names import bounded, make_unique
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing, as_size, sides
-from fedbus.data.images.processors import FILE_NAME
+from fedbus.data.image_processors import FILE_NAME
 from fedbus.data.wording import some_of
 
 _CLASS_NAMES = ("id2label", "label2id", "label_names")

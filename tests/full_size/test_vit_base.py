@@ -22,8 +22,8 @@ from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
+from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.bus.recording.files import load_recording
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from tests.decoding import decode_update

@@ -11,7 +11,7 @@ from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest
 
 
 def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine:
-    from fedbus.artifacts.engines.converted import ConvertedEngine
+    from fedbus.artifacts.ort_training.converted import ConvertedEngine
 
     return ConvertedEngine(manifest, files, threads=threads)
 

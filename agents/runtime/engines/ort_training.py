@@ -12,7 +12,7 @@ from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest
 
 
 def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine:
-    from fedbus.artifacts.engines.ort_training import NativeTrainer
+    from fedbus.artifacts.ort_training.engine import NativeTrainer
 
     return NativeTrainer(manifest, files, threads=threads)
 

@@ -52,8 +52,9 @@ from fedbus.artifacts.building.step.trace import (
     trace_prefix,
     trace_step,
 )
-from fedbus.artifacts.building.trainable_model import TrainableModel, exported_name
+from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import ExportError, TrainModeError
+from fedbus.artifacts.graph_names import exported_name
 from fedbus.artifacts.graphs import IR_VERSION
 from fedbus.artifacts.manifest import MemoryEstimate, StepSpec
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions

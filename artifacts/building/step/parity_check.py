@@ -15,9 +15,10 @@ from numpy.typing import NDArray
 from fedbus.artifacts.building.diagnosis import find_origin
 from fedbus.artifacts.building.outputs import Loss
 from fedbus.artifacts.building.step.trace import Layout, UpdateInputs, apply_update
-from fedbus.artifacts.building.trainable_model import TrainableModel, plain_name
+from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import SelfCheckError
+from fedbus.artifacts.graph_names import plain_name
 from fedbus.artifacts.manifest import ReducedAs, ReducedPrefix
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
 

@@ -13,9 +13,9 @@ from transformers import ViTConfig, ViTForImageClassification
 
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.engines import why_no_training_build
-from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.sources.image_classifier import BaseModel
 from tests.conftest import BuiltOnce
 

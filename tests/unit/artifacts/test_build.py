@@ -10,14 +10,14 @@ import onnx
 import pytest
 import torch
 
-from fedbus.artifacts.building import self_check
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.building.trainable_model import TrainableModel
-from fedbus.artifacts.building.training_graphs import export_forward
-from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError, SelfCheckError, TrainModeError
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, load_manifest
 from fedbus.artifacts.options import BuildOptions, parse_mode
+from fedbus.artifacts.ort_training.building import self_check
+from fedbus.artifacts.ort_training.building.graphs import export_forward
+from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.sources.image_classifier import BaseModel
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
@@ -191,7 +191,9 @@ def test_the_self_check_detects_swapped_parameters_of_equal_shape(tiny_base: Bas
     model = TrainableModel(tiny_base.model, parse_mode("lora:2"), seed=0).eval()
     trainer = NativeTrainer(wrong_manifest, paths)
     with pytest.raises(SelfCheckError, match="differ from torch"):
-        self_check.check_artifacts(trainer, model, trainer.parameters(), BuildOptions("lora:2"))
+        self_check.check_artifacts(
+            trainer, model, dict(model.plain_parameters()), trainer.parameters(), BuildOptions("lora:2")
+        )
 
 
 @pytest.mark.parametrize(
@@ -236,7 +238,7 @@ def test_a_hugging_face_model_can_take_images_that_are_not_square() -> None:
 
 def test_exported_initializers_have_the_names_of_the_model_parameters(tiny_base: BaseModel) -> None:
     model = TrainableModel(tiny_base.model, parse_mode("lora:2"), seed=0)
-    exported = export_forward(model, torch.zeros(2, 3, 8, 8), source="pixel_values")
+    exported = export_forward(model, dict(model.plain_parameters()), torch.zeros(2, 3, 8, 8), source="pixel_values")
     names = {tensor.name for tensor in exported.graph.initializer}
     assert names >= set(tiny_base.model.state_dict())
 

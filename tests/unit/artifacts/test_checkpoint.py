@@ -12,7 +12,7 @@ import pytest
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.weights import read_checkpoint
+from fedbus.artifacts.ort_training.checkpoint import read_checkpoint
 
 MANIFEST = load_manifest(DEFAULT_DIRECTORY)
 SHIPPED = DEFAULT_DIRECTORY / MANIFEST.files["checkpoint"].path
@@ -28,7 +28,7 @@ def test_a_checkpoint_has_all_parameters_with_the_initial_trainable_ones() -> No
 
 def test_reading_a_checkpoint_does_not_import_onnxruntime() -> None:
     code = (
-        "import sys, pathlib, fedbus.artifacts.weights as c;"
+        "import sys, pathlib, fedbus.artifacts.ort_training.checkpoint as c;"
         f"c.read_checkpoint(pathlib.Path({str(SHIPPED)!r})); sys.exit('onnxruntime' in sys.modules)"
     )
     assert subprocess.run([sys.executable, "-c", code], timeout=60, check=False).returncode == 0

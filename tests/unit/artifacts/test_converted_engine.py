@@ -12,10 +12,10 @@ import pytest
 from numpy.typing import NDArray
 
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
-from fedbus.artifacts.engines.converted import ConvertedEngine, with_standard_gradients
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ArtifactManifest, artifact_paths, load_manifest
+from fedbus.artifacts.ort_training.converted import ConvertedEngine, with_standard_gradients
 from tests.unit.artifacts.conftest import ADAMW, Built
 
 RATE = 0.05

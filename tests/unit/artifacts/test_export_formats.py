@@ -16,7 +16,6 @@ from transformers import AutoModelForImageClassification, ViTForImageClassificat
 
 from fedbus.agents.tools.analysis.model_comparison import open_exported
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.inference import InferenceModel, inference_model
@@ -29,6 +28,7 @@ from fedbus.artifacts.exported.pretrained import (
 )
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
 from fedbus.artifacts.weights import Weights, read_weights

@@ -24,8 +24,8 @@ from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.image_classifier import load_base, replace_head
 from fedbus.artifacts.weights import read_weights
 from fedbus.data.image_format import as_size
+from fedbus.data.image_processors import ImageSteps, steps_of
 from fedbus.data.images.decoding import read_image
-from fedbus.data.images.processors import ImageSteps, steps_of
 from tests.unit.artifacts.conftest import tiny_model
 from tests.unit.data.pictures import picture
 

@@ -10,10 +10,10 @@ from transformers import ViTConfig, ViTImageProcessor
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, POOL, RARE_CLASSES, base_indices
 from fedbus.artifacts.default_task import HELD_OUT as PARTS
-from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.hub import card_licence
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base, replace_head

@@ -11,8 +11,8 @@ import pytest
 
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.artifacts.engines.ort_training import NativeTrainer
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths
+from fedbus.artifacts.ort_training.engine import NativeTrainer
 from tests.builders import assigned
 from tests.unit.agents.tools.analysis.test_event_log_checks import SPEC
 from tests.unit.artifacts.conftest import Built

@@ -15,8 +15,8 @@ from transformers.utils import is_timm_available, is_torchvision_available
 
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.image_processors import steps_of
 from fedbus.data.images.decoding import read_image
-from fedbus.data.images.processors import steps_of
 from tests.unit.data.pictures import picture
 
 OBLONG = picture(1, (67, 45))

@@ -31,7 +31,7 @@ from fedbus.artifacts.graph_names import LABELS, LOGITS
 from fedbus.artifacts.graphs import attributes_of, replace_all
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.options import BETAS, EPSILON, NORM_EPSILON
-from fedbus.artifacts.weights import read_checkpoint
+from fedbus.artifacts.ort_training.checkpoint import read_checkpoint
 
 _TRAINING_DOMAIN, _DOMAIN = "com.microsoft", "fedbus.gradients"
 # The first ONNX IR version with functions.

@@ -14,17 +14,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.artifacts.engines.learning_rate import with_learning_rate
-from fedbus.artifacts.engines.sessions import (
-    Floats,
-    InferenceSession,
-    SessionEngine,
-    check_batch,
-    opening,
-    ort,
-)
+from fedbus.artifacts.engines.sessions import Floats, InferenceSession, SessionEngine, check_batch, opening, ort
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 
 
 class NativeTrainer(SessionEngine):

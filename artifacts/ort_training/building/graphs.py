@@ -1,15 +1,11 @@
-"""Create the ONNX graphs for onnxruntime's training build: forward pass, gradient and optimizer.
-
-fedbus uses this build only for Vision Transformers. The package ``step`` exports the graphs for onnxruntime packages
-without training API.
-"""
+"""Create the ONNX graphs for onnxruntime's training build: forward pass, gradient and optimizer."""
 
 from __future__ import annotations
 
 import os
 import tempfile
 import warnings
-from collections.abc import Set
+from collections.abc import Mapping, Set
 from pathlib import Path
 from typing import Any, Literal
 
@@ -21,10 +17,16 @@ from onnx import TensorProto, helper, numpy_helper
 from onnxruntime import SessionOptions
 from onnxruntime.capi import _pybind_state as ort
 
-from fedbus.artifacts.building.folder import path_of
-from fedbus.artifacts.building.trainable_model import TrainableModel, exported_name
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.graph_names import ACTIVATIONS, LABELS, LOGITS, LOSS, PIXELS
+from fedbus.artifacts.graph_names import (
+    ACTIVATIONS,
+    LABELS,
+    LEARNING_RATE_INITIALIZER,
+    LOGITS,
+    LOSS,
+    PIXELS,
+    exported_name,
+)
 from fedbus.artifacts.graphs import IR_VERSION, needed_nodes, rename_values, replace_all
 from fedbus.artifacts.options import BETAS, EPSILON
 from fedbus.data.wording import some_of
@@ -35,7 +37,6 @@ OPSET = 15
 # Largest size of all parameters, in bytes. A protobuf message has at most 2 GiB, of which 16 MiB are left for nodes.
 _PROTOBUF_LIMIT = 2**31 - 2**24
 _ERROR_SEVERITY = 3
-LEARNING_RATE_INITIALIZER = "fedbus.learning_rate"
 _GAIN = "fedbus.learning_rate_gain"
 # The training API passes this learning rate to every optimizer model, and its JavaScript version cannot change it. The
 # graph divides it out.
@@ -44,14 +45,16 @@ _PASSED_LEARNING_RATE = 1e-3
 # g / (|g| + epsilon). For an epsilon far above any gradient, this is g / epsilon, and a learning rate multiplied by
 # epsilon restores g. Its moments never influence the next step.
 _STATELESS_EPSILON = 1e8
+NamedParameters = Mapping[str, torch.nn.Parameter]
+"""The parameters that a model uses, frozen or trained, by their `plain_name`."""
 
 
-def export_forward(model: TrainableModel, example: torch.Tensor, *, source: str) -> Any:
+def export_forward(model: torch.nn.Module, named: NamedParameters, example: torch.Tensor, *, source: str) -> Any:
     """Return the forward pass as an ONNX model with a dynamic batch size.
 
     Its input is called `source` and takes batches like `example`. Its output is LOGITS. Its initializers have the names
-    that `TrainableModel.plain_parameters` yields. Raises ExportError when the model is too large for one protobuf
-    message, the exporter drops a parameter, or two parameters get the same name.
+    in `named`. Raises ExportError when the model is too large for one protobuf message, the exporter drops a parameter,
+    or two parameters get the same name.
     """
     # In eval mode, the exporter merges parameters of equal value, such as all zero biases. They would share a gradient.
     model.train()
@@ -68,7 +71,7 @@ def export_forward(model: TrainableModel, example: torch.Tensor, *, source: str)
             "two parameters of the model have the same name after the names of wrapper modules are removed"
         )
     rename_values(graph, names)
-    if missing := {name for name, _ in model.plain_parameters()} - set(names.values()):
+    if missing := named.keys() - set(names.values()):
         raise ExportError(f"the exporter dropped parameters: {some_of(sorted(missing))}")
     return exported
 
@@ -123,19 +126,19 @@ def _remove_dropout(graph: Any) -> None:
 
 
 def write_training_graphs(
-    directory: Path, model: TrainableModel, example: torch.Tensor, label_smoothing: float, *, suffix: bool = False
+    paths: Mapping[str, Path], forward: Any, named: NamedParameters, label_smoothing: float, *, suffix: bool = False
 ) -> dict[str, NDArray[np.float32]]:
-    """Write training model, eval model and checkpoint of a model, or with `suffix` those of its trained part.
+    """Write training model, eval model and checkpoint for a result of `export_forward`.
 
+    With `suffix`, it is the trained part of the model, whose files have other keys in `paths`.
     Both models compute the logits and the mean cross-entropy. The training model also accumulates the gradients. Label
     smoothing e turns a one-hot target into (1 - e) onehot + e / classes (Szegedy et al. 2016, arXiv 1512.00567).
 
     Return the initial values of the trainable parameters by name, in the order in which a training session stores them.
-    Raises ExportError when the model cannot be exported, or onnxruntime cannot derive its gradient.
+    Raises ExportError when onnxruntime cannot derive the gradient.
     """
-    forward = export_forward(model, example, source=ACTIVATIONS if suffix else PIXELS)
-    trainable = {name for name, parameter in model.plain_parameters() if parameter.requires_grad}
-    frozen = {name for name, _ in model.plain_parameters()} - trainable
+    trainable = {name for name, parameter in named.items() if parameter.requires_grad}
+    frozen = named.keys() - trainable
     tensors = {tensor.name: tensor for tensor in forward.graph.initializer}
     _add_loss(forward.graph, label_smoothing)
     forward = onnx.shape_inference.infer_shapes(forward)
@@ -143,9 +146,9 @@ def write_training_graphs(
     training_model, part = _training_model(forward, trainable), "suffix_" if suffix else ""
     for role, graph in (("training_model", training_model), ("eval_model", forward)):
         graph.ir_version = min(graph.ir_version, IR_VERSION)
-        onnx.save(graph, path_of(directory, part + role))
+        onnx.save(graph, paths[part + role])
     groups = ([tensors[name].SerializeToString() for name in tensors if name in names] for names in (trainable, frozen))
-    ort.save_checkpoint(*groups, os.fspath(path_of(directory, f"{part}checkpoint")), False)
+    ort.save_checkpoint(*groups, os.fspath(paths[f"{part}checkpoint"]), False)
     # The parameter buffer of a session has the order of the training model's inputs, here and in the browser.
     order = [value.name for value in training_model.graph.input if value.name in trainable]
     return {name: numpy_helper.to_array(tensors[name]).astype(np.float32) for name in order}

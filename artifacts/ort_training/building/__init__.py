@@ -1,0 +1,1 @@
+"""Write the files of the engine ``ort-training`` from a Vision Transformer, and check them against torch."""

@@ -1,0 +1,77 @@
+"""Read the parameters in a checkpoint of onnxruntime's training API, without the training build."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from struct import error as OutsideError
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.artifacts.errors import ModelExportError
+
+EXPORT_ROLES = ("eval_model", "checkpoint")
+"""Keys in the manifest of the files that contain the whole model: its graph and its parameters."""
+# A checkpoint is a FlatBuffer:
+# https://github.com/microsoft/onnxruntime/blob/v1.19.2/onnxruntime/core/flatbuffers/schema.
+# The vtable offset of a field is 4 + 2 * its position in the schema.
+_IDENTIFIER = b"ODTC"
+_MODULE_STATE = 6
+_TRAINABLE_TENSORS, _FROZEN_TENSORS = 4, 6
+_NAME, _DIMS, _DATA_TYPE, _RAW_DATA = 4, 8, 10, 12
+_FLOAT = 1
+
+
+def read_checkpoint(path: Path) -> dict[str, NDArray[np.float32]]:
+    """Return all parameters by name, the trainable ones first.
+
+    Raises:
+        ModelExportError: the file is missing, damaged or not a checkpoint, or a parameter is not float32.
+    """
+    # Imported here, so that it is loaded only when a checkpoint is read.
+    from flatbuffers.table import Table
+
+    try:
+        content = path.read_bytes()
+        if content[4:8] != _IDENTIFIER:
+            raise ValueError("the file identifier is missing")
+        state = _inner(Table(content, int.from_bytes(content[:4], "little")), _MODULE_STATE)
+        return dict(
+            _tensor(table) for vector in (_TRAINABLE_TENSORS, _FROZEN_TENSORS) for table in _tables(state, vector)
+        )
+    except (OSError, ValueError, TypeError, OutsideError) as error:
+        raise ModelExportError(f"the checkpoint cannot be read: {error}", hint="build the artifacts again") from None
+
+
+def _field_offset(table: Any, field: int) -> int:
+    offset: int = table.Offset(field)
+    if not offset:
+        raise ValueError(f"a table has no field {field}")
+    return offset
+
+
+def _inner(table: Any, field: int) -> Any:
+    return type(table)(table.Bytes, table.Indirect(table.Pos + _field_offset(table, field)))
+
+
+def _tables(table: Any, field: int) -> Iterator[Any]:
+    """Yield the tables of a vector. FlatBuffers omits empty vectors, so a missing field yields nothing."""
+    offset = table.Offset(field)
+    if offset:
+        start = table.Vector(offset)
+        for index in range(table.VectorLen(offset)):
+            yield type(table)(table.Bytes, table.Indirect(start + 4 * index))
+
+
+def _tensor(table: Any) -> tuple[str, NDArray[np.float32]]:
+    from flatbuffers.number_types import Int32Flags, Int64Flags, Uint8Flags
+
+    name = table.String(table.Pos + _field_offset(table, _NAME)).decode()
+    if table.Get(Int32Flags, table.Pos + _field_offset(table, _DATA_TYPE)) != _FLOAT:
+        raise ValueError(f"{name} is not float32")
+    dims = table.GetVectorAsNumpy(Int64Flags, _field_offset(table, _DIMS)) if table.Offset(_DIMS) else ()
+    values = table.GetVectorAsNumpy(Uint8Flags, _field_offset(table, _RAW_DATA)).view("<f4")
+    # astype copies. A view would keep the whole file in memory.
+    return name, values.reshape(tuple(dims)).astype(np.float32)
