@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from fedbus.artifacts.building.diagnosis import user_location
 from fedbus.artifacts.building.folder import FILES, describe_files, path_of, staging
-from fedbus.artifacts.building.outputs import Loss, prepare_loss, takes_logits
+from fedbus.artifacts.building.outputs import Loss, cross_entropy, prepare_loss, takes_logits
 from fedbus.artifacts.building.step.files import Parts, describe_norms, estimate_memory, split_model, write_step
 from fedbus.artifacts.building.step.float16 import write_float16
 from fedbus.artifacts.building.step.parity_check import (
@@ -29,7 +29,6 @@ from fedbus.artifacts.building.step.parity_check import (
     compare_reduced,
     find_weak_spots,
 )
-from fedbus.artifacts.building.step.trace import cross_entropy
 from fedbus.artifacts.building.step.vit import write_vit
 from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
 from fedbus.artifacts.engines.step import StepEngine

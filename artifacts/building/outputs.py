@@ -242,3 +242,14 @@ def _call_loss(loss: object, function: Callable[..., Any], *arguments: Tensor) -
 
 def _loss_name(loss: object) -> str:
     return str(getattr(loss, "__name__", type(loss).__name__))
+
+
+def cross_entropy(outputs: Tensor, targets: Tensor) -> Tensor:
+    """Return the mean cross-entropy of logits [n, ..., classes] for soft targets.
+
+    The sum of a target row is the weight of that row in the mean.
+    """
+    # Written out, because onnxruntime's GPU backends run the LogSoftmax operator on the CPU.
+    shifted = outputs - outputs.amax(-1, keepdim=True).detach()
+    log_probabilities = shifted - shifted.exp().sum(-1, keepdim=True).log()
+    return -(targets * log_probabilities).sum() / targets.sum()

@@ -14,11 +14,12 @@ from safetensors import SafetensorError
 from safetensors.numpy import load_file, save
 
 from fedbus.artifacts.errors import ModelExportError
+from fedbus.artifacts.lora_weights import OTHER_FORMATS_HINT, complete_weights, is_model_parameter, merge_lora
 from fedbus.artifacts.manifest import POOLING, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import RESIZING, class_settings, input_of
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import LORA_SCALE, parse_mode
-from fedbus.artifacts.weights import Weights, complete_weights, merge_lora, saved_names
+from fedbus.artifacts.weights import Weights
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing
@@ -30,6 +31,16 @@ CONFIG, WEIGHTS, PROCESSOR, CARD = "config.json", "model.safetensors", "preproce
 ADAPTER_CONFIG, ADAPTER_WEIGHTS = "adapter_config.json", "adapter_model.safetensors"
 _OTHER_ARTIFACTS = "name the artifacts that this model was trained with: --artifacts FOLDER"
 _PEFT_PREFIX = "base_model.model."
+# Parameter names of Vision Transformers in transformers 5, and their names in saved files, which all versions share.
+_HUB_NAMES = (
+    ("vit.layers.", "vit.encoder.layer."),
+    (".attention.q_proj.", ".attention.attention.query."),
+    (".attention.k_proj.", ".attention.attention.key."),
+    (".attention.v_proj.", ".attention.attention.value."),
+    (".attention.o_proj.", ".attention.output.dense."),
+    (".mlp.fc1.", ".intermediate.dense."),
+    (".mlp.fc2.", ".output.dense."),
+)
 
 
 def find_config(manifest: ArtifactManifest, weights: Weights, folders: tuple[Path, ...]) -> dict[str, Any]:
@@ -141,7 +152,7 @@ def whole_tensors(manifest: ArtifactManifest, weights: Weights) -> Weights:
     tensors = merge_lora(weights)
     if is_own(manifest):
         return tensors
-    names = saved_names(manifest, weights)
+    names = _saved_names(manifest, weights)
     if missing := [saved_name for saved_name, name in names.items() if name not in tensors]:
         raise ModelExportError(
             f"from_pretrained would miss {some_of(missing)}", hint="export the ONNX model: --format onnx --format raw"
@@ -232,7 +243,7 @@ def read_pretrained(path: Path, manifest: ArtifactManifest, base: Weights) -> We
     if adapter:
         names = {_PEFT_PREFIX + name: name for name in base if ".lora_" in name or name.startswith("classifier.")}
     else:
-        names = saved_names(manifest, base)
+        names = _saved_names(manifest, base)
     try:
         tensors = load_file(file)
         weights = {name: tensors[saved_name] for saved_name, name in names.items()}
@@ -277,3 +288,29 @@ def _read_json(path: Path) -> dict[str, Any]:
     except (OSError, ValueError):
         return {}
     return content if isinstance(content, dict) else {}
+
+
+def _saved_names(manifest: ArtifactManifest, weights: Weights) -> dict[str, str]:
+    """Return a mapping from tensor names in files for ``from_pretrained`` to the names in ``weights``.
+
+    Raises:
+        ModelExportError: the artifacts are from an early version, which recorded no names, and the names cannot be
+            derived because the model is not a Vision Transformer.
+    """
+    recorded = manifest.base.get("tensors")
+    if isinstance(recorded, dict):
+        return {saved_name: str(name) for saved_name, name in recorded.items()}
+    names = {_hub_name(name): name for name in weights if is_model_parameter(name)}
+    if manifest.model.architecture != "ViTForImageClassification" and any(a != b for a, b in names.items()):
+        raise ModelExportError(
+            f"the artifacts {manifest.name!r} are from an early version, without the names that transformers expects",
+            hint=f"build them again, or {OTHER_FORMATS_HINT}",
+        )
+    return names
+
+
+def _hub_name(name: str) -> str:
+    """Return the name that a Vision Transformer's parameter has in files on the Hugging Face hub."""
+    for model_name, saved_name in _HUB_NAMES:
+        name = name.replace(model_name, saved_name)
+    return name

@@ -72,7 +72,7 @@ class BaseModel:
         """
         config: dict[str, Any] = json.loads(self.model.config.to_json_string())
         without_classes = {name: value for name, value in config.items() if name not in _CLASS_NAMES}
-        # The names are left out for Vision Transformers, because `fedbus.artifacts.weights` can derive them.
+        # The names are left out for Vision Transformers, because `exported/pretrained.py` can derive them.
         tensors = {} if self.model.config.model_type == "vit" else saved_names(self.model)
         resizing = describe_resizing(self.resizing)
         return {"config": without_classes, "tensors": tensors, **self.origin, RESIZING: resizing}

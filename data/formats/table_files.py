@@ -1,23 +1,16 @@
-"""Find out whether a file has a table, and read it with the reader for its format.
-
-Text files may be compressed. Cells that each have a list of numbers, such as the pixels of an image, become arrays.
-"""
+"""Recognise the format of a table's file, which may be compressed, and pass it to the reader for this format."""
 
 from __future__ import annotations
 
-import math
 import re
 import zipfile
 from pathlib import Path
 from typing import Literal
 
-import numpy as np
-from numpy.typing import NDArray
-
 from fedbus.data.compression import UNREADABLE, read_unpacked, unpacked_name
 from fedbus.data.encodings import beginning, decode
 from fedbus.data.errors import TableError, reading
-from fedbus.data.formats.arff_libsvm import is_arff, is_libsvm, read_arff, read_libsvm
+from fedbus.data.formats.arff import is_arff, read_arff
 from fedbus.data.formats.arrays import array_format, read_arrays
 from fedbus.data.formats.delimited import (
     LABELLED,
@@ -29,6 +22,8 @@ from fedbus.data.formats.delimited import (
     without_comments,
 )
 from fedbus.data.formats.json_tables import read_json
+from fedbus.data.formats.libsvm import is_libsvm, read_libsvm
+from fedbus.data.formats.number_lists import unpack_lists
 from fedbus.data.formats.text_files import is_chat
 from fedbus.data.formats.typed_tables import read_parquet, read_spreadsheet
 from fedbus.data.tables.table import Table, as_column
@@ -46,12 +41,6 @@ _PEEK_BYTES = 1 << 17
 """Bytes that show whether a text file has a table. Later rows rarely differ."""
 _RECORDS = re.compile(r'\s*(?:\[\s*)?\{\s*"')
 _FASTTEXT = re.compile(r"__label__(?P<label>\S+)\s+(?!\s|__label__)(?P<text>.*)")
-_NUMBER = r"[-+]?\d[\d.eE+-]*"
-_LIST = re.compile(rf"\[?\s*{_NUMBER}(?:[\s,;]+{_NUMBER}){{7,}}\s*\]?")
-"""At least eight numbers. Fewer may be a phone number, or one number with blanks between thousands."""
-_SIGNS = str.maketrans("[],;", "    ")
-_MIN_SIDE = 8
-"""Smallest width of an image in pixels. Other lists may have a square number of values by chance."""
 
 
 def has_table(path: Path) -> bool:
@@ -86,10 +75,10 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
         case "arrays":
             return Table(str(path), read_arrays(path))
         case "parquet":
-            return _unpack_lists(read_parquet(path))
+            return unpack_lists(read_parquet(path))
         case "spreadsheet":
-            return _unpack_lists(read_spreadsheet(path, sheet=sheet))
-    return _unpack_lists(_read_text_table(path, encoding=encoding))
+            return unpack_lists(read_spreadsheet(path, sheet=sheet))
+    return unpack_lists(_read_text_table(path, encoding=encoding))
 
 
 def _format(path: Path) -> _Format:
@@ -171,46 +160,3 @@ def _read_labelled(source: str, text: str, pattern: re.Pattern[str]) -> Table:
             raise TableError(f"{source}, row {number} is not one label followed by a text", hint="keep one label a row")
     columns = {name: as_column([row[name] for row in rows.values()]) for name in ("label", "text")}
     return Table(source, columns, numbers=[*rows])
-
-
-def _unpack_lists(table: Table) -> Table:
-    """Return a table in which columns of lists are arrays [n, numbers], or images uint8 [n, side, side].
-
-    A square number of whole numbers up to 255 is an image. Rows with an empty list are skipped. Lists of unequal length
-    stay text.
-    """
-    for name, column in table.columns.items():
-        first = next((cell for cell in column.tolist() if cell), None) if column.dtype == object else None
-        if not isinstance(first, str) or not _LIST.fullmatch(first.strip()):
-            continue
-        lists = [_numbers(cell) for cell in column.tolist()]
-        filled = np.array([len(numbers) > 0 for numbers in lists])
-        lengths = {len(numbers) for numbers in lists if len(numbers)}
-        if len(lengths) > 1:
-            note = f"{name} has lists of {min(lengths)} to {max(lengths)} numbers; a model needs equal lengths"
-            table = table.noting(note)
-            continue
-        if not filled.all():
-            table = table.noting(f"skipped {np.count_nonzero(~filled)} rows with an empty list in {name}").at(filled)
-        array = _as_image(np.stack([numbers for numbers in lists if len(numbers)]))
-        if array.ndim == 3:
-            table = table.noting(f"{name} has images of {array.shape[1]} x {array.shape[2]} pixels")
-        table = table.with_columns({**table.columns, name: array})
-    return table
-
-
-def _numbers(cell: object) -> NDArray[np.float32]:
-    """Return the numbers of a cell, or none if it is empty or has anything else."""
-    try:
-        return np.array(cell.translate(_SIGNS).split() if isinstance(cell, str) else (), np.float32)
-    except ValueError:
-        return np.empty(0, np.float32)
-
-
-def _as_image(lists: NDArray[np.float32]) -> NDArray[np.float32] | NDArray[np.uint8]:
-    side = math.isqrt(lists.shape[1])
-    if side * side != lists.shape[1] or side < _MIN_SIDE:
-        return lists
-    if lists.min() < 0 or lists.max() > 255 or np.any(lists % 1):
-        return lists
-    return lists.astype(np.uint8).reshape(-1, side, side)

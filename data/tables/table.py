@@ -25,6 +25,10 @@ _SIMILAR = 0.6
 """Smallest similarity of a misspelt name to that of a column, so that one letter of three may differ."""
 HARMLESS_LENGTH, LENGTH_PER_BYTE = 1_000_000, 10
 """Rows, or values in a row, that any file may have, and further ones for each byte. Real data need a bit for each."""
+MAX_SPARSE_COLUMNS = 100_000
+"""Maximum number of columns of a sparse table. Each one is described in the schema."""
+MAX_SPARSE_CELLS = 200_000_000
+"""Maximum number of cells of a sparse table. Its zeros are written out, so a small file can need gigabytes."""
 
 
 @dataclass(frozen=True)
@@ -324,3 +328,13 @@ def _frame_column(series: Any) -> NDArray[Any]:
     # A column of pandas may have several kinds of gaps. Those of polars are None already.
     missing = series.isna() if hasattr(series, "isna") else series.is_null()
     return as_column([None if gap else cell for cell, gap in zip(series.to_list(), missing, strict=True)])
+
+
+def check_sparse_size(source: str, rows: int, columns: int) -> None:
+    """Raise TableError if a table is too large with its zeros written out."""
+    if columns > MAX_SPARSE_COLUMNS or rows * columns > MAX_SPARSE_CELLS:
+        raise TableError(
+            f"{source} has {rows:,} rows of {columns:,} columns; the maximum is {MAX_SPARSE_COLUMNS:,} columns and "
+            f"{MAX_SPARSE_CELLS:,} cells, including zeros",
+            hint="keep the most useful columns, or fewer rows",
+        )

@@ -14,7 +14,8 @@ from numpy.typing import NDArray
 
 from fedbus.artifacts.building.diagnosis import find_origin
 from fedbus.artifacts.building.outputs import Loss
-from fedbus.artifacts.building.step.trace import Layout, UpdateInputs, apply_update
+from fedbus.artifacts.building.step.optimizers import UpdateInputs, apply_update
+from fedbus.artifacts.building.step.trace import Layout
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import SelfCheckError

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import math
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import accumulate
 from operator import attrgetter
 from typing import Any
@@ -28,9 +27,9 @@ from fedbus.artifacts.building.outputs import Loss
 from fedbus.artifacts.building.step.batch_norms import with_batch_statistics
 from fedbus.artifacts.building.step.decompositions import decompositions
 from fedbus.artifacts.building.step.loops import RecurrentLayersAsLoops
+from fedbus.artifacts.building.step.optimizers import UpdateInputs, apply_update
 from fedbus.artifacts.building.step.rewriting import simplify_graph, simplify_shapes
-from fedbus.artifacts.manifest import OptimizerKind
-from fedbus.artifacts.options import BETAS, EPSILON, MOMENTUM, NORM_EPSILON, STATE_ROWS, BuildOptions
+from fedbus.artifacts.options import STATE_ROWS, BuildOptions
 
 GRADIENT_SCALE = 1024.0
 """The loss is multiplied by this factor before backpropagation, and the gradient divided by it afterwards.
@@ -83,17 +82,6 @@ class Traced:
     inputs: Sequence[str]
     outputs: Sequence[str]
     constants: Mapping[str, str]
-
-
-def cross_entropy(outputs: Tensor, targets: Tensor) -> Tensor:
-    """Return the mean cross-entropy of logits [n, ..., classes] for soft targets.
-
-    The sum of a target row is the weight of that row in the mean.
-    """
-    # Written out, because onnxruntime's GPU backends run the LogSoftmax operator on the CPU.
-    shifted = outputs - outputs.amax(-1, keepdim=True).detach()
-    log_probabilities = shifted - shifted.exp().sum(-1, keepdim=True).log()
-    return -(targets * log_probabilities).sum() / targets.sum()
 
 
 def export_graph(model: torch.nn.Module, example: Tensor) -> GraphModule:
@@ -155,7 +143,7 @@ def trace_step(
         flat_gradient = torch.cat([gradient.reshape(-1) for gradient in gradients]) * (1 / GRADIENT_SCALE)
         inputs = UpdateInputs(parameters, rate, **dict(zip(optional, extra, strict=True)))
         if statistics:
-            new_parameters, new_state = apply_update(_first(inputs, learned), flat_gradient, options)
+            new_parameters, new_state = apply_update(inputs.first(learned), flat_gradient, options)
             new_parameters = torch.cat([new_parameters, *(part.detach().reshape(-1) for part in statistics)])
             if new_state is not None and inputs.state is not None:
                 new_state = torch.cat([new_state, inputs.state[:, learned:]], 1)
@@ -252,13 +240,6 @@ def trace_prefix(model: GraphModule, example: Tensor) -> Traced:
     return Traced(program, [names.INPUTS], [names.FEATURES], {name: name for name in frozen_tensors(model, Layout({}))})
 
 
-def _first(inputs: UpdateInputs, count: int) -> UpdateInputs:
-    """Return the inputs for the first parameters."""
-    state = None if inputs.state is None else inputs.state[:, :count]
-    anchor = None if inputs.anchor is None else inputs.anchor[:count]
-    return replace(inputs, parameters=inputs.parameters[:count], state=state, anchor=anchor)
-
-
 def frozen_tensors(model: GraphModule, layout: Layout) -> dict[str, Tensor]:
     """Return the frozen parameters, buffers and constants that the graph uses, by name."""
     used = [str(node.target) for node in model.graph.find_nodes(op="get_attr")]
@@ -278,56 +259,3 @@ def _without_fused_kernels() -> Iterator[None]:
         warnings.simplefilter("ignore", UserWarning)
         with torch.backends.mkldnn.flags(enabled=False), sdpa_kernel(SDPBackend.MATH):
             yield
-
-
-@dataclass(frozen=True)
-class UpdateInputs:
-    """Inputs of a parameter update, except the gradient.
-
-    Attributes:
-        parameters: float32 [n].
-        rate: the learning rate, a scalar.
-        state: the optimizer state, float32 [rows, n]. None for plain SGD.
-        step: the number of this step as a scalar, starting from 1. None for plain SGD.
-        anchor: the parameters at the beginning of the task, float32 [n]. None without a proximal term.
-    """
-
-    parameters: Tensor
-    rate: Tensor
-    state: Tensor | None = None
-    step: Tensor | None = None
-    anchor: Tensor | None = None
-
-
-def apply_update(inputs: UpdateInputs, gradient: Tensor, options: BuildOptions) -> tuple[Tensor, Tensor | None]:
-    """Return the parameters and the optimizer state after a step with a gradient float32 [n].
-
-    The proximal term adds mu (p - anchor) to the gradient (FedProx, Li et al. 2020, arXiv 1812.06127). Weight decay is
-    decoupled from the gradient (Loshchilov and Hutter 2019, arXiv 1711.05101): it reduces p by rate * decay * p. AdamW
-    adds epsilon to the root of the second moment before bias correction, as onnxruntime's training build does.
-    """
-    if inputs.anchor is not None:
-        gradient = gradient + options.proximal * (inputs.parameters - inputs.anchor)
-    if options.clip_norm is not None:
-        norm = (gradient * gradient).sum().sqrt()
-        gradient = gradient * torch.clamp(options.clip_norm / (norm + NORM_EPSILON), max=1.0)
-    change, state = _direction(inputs, gradient, options.optimizer)
-    parameters = inputs.parameters - inputs.rate * change
-    if options.weight_decay:
-        parameters = parameters - inputs.rate * options.weight_decay * parameters
-    return parameters, state
-
-
-def _direction(inputs: UpdateInputs, gradient: Tensor, optimizer: OptimizerKind) -> tuple[Tensor, Tensor | None]:
-    if inputs.state is None:
-        return gradient, None
-    if optimizer == "momentum":
-        velocity = MOMENTUM * inputs.state[0] + gradient
-        return velocity, velocity.unsqueeze(0)
-    if inputs.step is None:
-        raise ValueError("AdamW needs the step number")
-    first = BETAS[0] * inputs.state[0] + (1 - BETAS[0]) * gradient
-    second = BETAS[1] * inputs.state[1] + (1 - BETAS[1]) * gradient * gradient
-    # beta ** step, computed with exp because some GPU backends run the Pow operator on the CPU.
-    corrections = [1 - torch.exp(inputs.step * math.log(beta)) for beta in BETAS]
-    return corrections[1].sqrt() / corrections[0] * first / (second.sqrt() + EPSILON), torch.stack([first, second])

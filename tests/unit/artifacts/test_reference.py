@@ -12,8 +12,8 @@ from torch import Tensor, nn
 
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.building.diagnosis import find_origin
+from fedbus.artifacts.building.outputs import cross_entropy
 from fedbus.artifacts.building.step.parity_check import Reference, largest
-from fedbus.artifacts.building.step.trace import cross_entropy
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import STEP

@@ -9,7 +9,8 @@ import torch
 from torch import Tensor, nn
 from torch.fx import GraphModule
 
-from fedbus.artifacts.building.step.trace import Layout, cross_entropy, export_graph, trace_step
+from fedbus.artifacts.building.outputs import cross_entropy
+from fedbus.artifacts.building.step.trace import Layout, export_graph, trace_step
 from fedbus.artifacts.options import BuildOptions
 
 TOKENS, WIDTH, HEADS = 5, 8, 2

@@ -13,12 +13,11 @@ import pytest
 
 import fedbus
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.formats import arff_libsvm as sparse
 from fedbus.data.formats import table_files as text_tables
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.sources import read_source
-from fedbus.data.tables.table import Table
+from fedbus.data.tables.table import MAX_SPARSE_COLUMNS, Table
 from tests.unit.data.tables.prepared import prepared
 
 CENSUS = (
@@ -158,8 +157,8 @@ def test_blanks_separate_the_nominal_values_of_arff_if_there_are_no_commas(tmp_p
         (ARFF.partition("@data")[0], "has no rows"),
         ("@relation a\n@data\n1\n", "has no @attribute"),
         ("1 1:1 2:1\n" * 20 + "1,2 1:1\n", "row 21: '1,2 1:1' is not one label"),
-        (f"1 1:1 {sparse.MAX_COLUMNS + 1}:1\n", "the maximum is 100,000 columns"),
-        (f"1 1:1 {sparse.MAX_COLUMNS}:1\n" * 2_001, "200,000,000 cells"),
+        (f"1 1:1 {MAX_SPARSE_COLUMNS + 1}:1\n", "the maximum is 100,000 columns"),
+        (f"1 1:1 {MAX_SPARSE_COLUMNS}:1\n" * 2_001, "200,000,000 cells"),
     ],
     ids=range(10),
 )

@@ -1,7 +1,4 @@
-"""Read ARFF and LIBSVM, two text formats of machine learning whose rows may leave out their zeros.
-
-ARFF is the format of Weka, OpenML and KEEL. A row of LIBSVM or SVMlight has a label, and then pairs INDEX:NUMBER.
-"""
+"""Read tables in ARFF, the text format of Weka, OpenML and KEEL."""
 
 from __future__ import annotations
 
@@ -12,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.data.errors import TableError, incomplete_table
-from fedbus.data.tables.table import Table
+from fedbus.data.tables.table import Table, check_sparse_size
 from fedbus.data.wording import listed, quoted
 
 _START = re.compile(r"(?:\s*%[^\n]*\n)*+\s*@relation\b", re.I)
@@ -23,14 +20,6 @@ _SPARSE_CELL = re.compile(rf"\s*(\d{{1,9}})\s+({_QUOTED}|[^,]*+)\s*(?:,|\Z)", re
 _BEFORE_COMMENT = re.compile(rf"(?:{_QUOTED}|[^%])*+")
 _WEIGHT = re.compile(r",\s*\{[\d.eE+-]+\}$")
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r"}
-MAX_COLUMNS = 100_000
-"""Maximum number of columns of a sparse table. Each one is described in the schema."""
-MAX_CELLS = 200_000_000
-"""Maximum number of cells of a sparse table. Its zeros are written out, so a small file can need gigabytes."""
-_NUMBER = r"[-+]?(?:\d++\.?\d*+|\.\d++)(?:[eE][-+]?\d++)?"
-_ROW = re.compile(rf"\s*(?P<label>{_NUMBER})(?:\s+qid:\d+)?(?P<pairs>(?:\s+\d{{1,9}}:{_NUMBER})*+)\s*(?:#.*)?")
-_PEEKED = 20
-"""Lines that show whether a text has this format."""
 
 
 class _Attribute(NamedTuple):
@@ -55,7 +44,7 @@ def read_arff(source: str, text: str) -> Table:
     rows = list(lines)
     if not rows:
         raise incomplete_table(source, "rows below @data")
-    _check_size(source, len(rows), len(attributes))
+    check_sparse_size(source, len(rows), len(attributes))
     # A sparse row leaves out zeros, and the first value of nominal attributes.
     cells = np.tile(np.array([(*values, "0")[0] for _, values in attributes], object), (len(rows), 1))
     allowed = {index: {*values, ""} for index, (_, values) in enumerate(attributes) if values}
@@ -147,45 +136,3 @@ def _text(cell: str) -> str:
     if len(cell) > 1 and cell[0] == cell[-1] and cell[0] in "'\"":
         return re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), cell[1:-1])
     return "" if cell in ("?", "<null>") else cell
-
-
-def _check_size(source: str, rows: int, columns: int) -> None:
-    """Raise TableError if a table is too large with its zeros written out."""
-    if columns > MAX_COLUMNS or rows * columns > MAX_CELLS:
-        raise TableError(
-            f"{source} has {rows:,} rows of {columns:,} columns; the maximum is {MAX_COLUMNS:,} columns and "
-            f"{MAX_CELLS:,} cells, including zeros",
-            hint="keep the most useful columns, or fewer rows",
-        )
-
-
-def is_libsvm(text: str) -> bool:
-    """Return whether a text begins with rows such as `+1 3:0.5 7:1`."""
-    lines = [line for line in text.lstrip().split("\n", _PEEKED)[:_PEEKED] if line.strip()]
-    rows = [_ROW.fullmatch(line) for line in lines]
-    # A single pair may be a time of day.
-    return all(rows) and any(row and row["pairs"].count(":") > 1 for row in rows)
-
-
-def read_libsvm(source: str, text: str) -> Table:
-    """Return the columns `label`, `feature 1`, `feature 2` and so on. Raise TableError for a malformed row."""
-    labels, rows = {}, []
-    for number, line in enumerate(text.split("\n"), 1):
-        if not line.strip():
-            continue
-        if (match := _ROW.fullmatch(line)) is None:
-            raise TableError(
-                f"{source}, row {number}: {quoted(line)} is not one label followed by INDEX:NUMBER",
-                hint="correct the row",
-            )
-        labels[number] = float(match["label"])
-        pairs = np.array(match["pairs"].replace(":", " ").split(), np.float64)
-        rows.append((pairs[::2].astype(np.int32), pairs[1::2]))
-    last = max(int(indices.max(initial=0)) for indices, _ in rows)
-    first = min(int(indices.min(initial=1)) for indices, _ in rows)
-    _check_size(source, len(rows), last + 1 - first)
-    values = np.zeros((last + 1, len(rows)))
-    for row, (indices, numbers) in enumerate(rows):
-        values[indices, row] = numbers
-    features = {f"feature {index}": values[index] for index in range(first, last + 1)}
-    return Table(source, {"label": np.array([*labels.values()]), **features}, numbers=[*labels], sparse=True)

@@ -1,0 +1,165 @@
+"""Run a user's Python file as Python itself would, without its main block.
+
+`program_error` turns an exception of the file into an error with the line that caused it.
+"""
+
+from __future__ import annotations
+
+import importlib
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from importlib.abc import MetaPathFinder
+from importlib.machinery import ModuleSpec, PathFinder
+from importlib.util import module_from_spec, spec_from_file_location
+from pathlib import Path
+from textwrap import shorten
+from types import ModuleType
+
+from fedbus.artifacts.building.diagnosis import COLOURS, MAX_QUOTED, is_user_code, user_location
+from fedbus.artifacts.errors import ExportError
+from fedbus.bus.errors import FedbusError
+
+_NEEDS_GPU = re.compile(r"CUDA|NVIDIA|\bmps\b|\bMPS\b")
+_HINTS = {
+    "weights_only": "pass weights_only=False to torch.load if you trust the file",
+    "no known parent package": "add an empty file __init__.py to its folder",
+    "Can't get attribute": "define or import the class in this file, as the program did that saved the module",
+    "No such file": "paths are relative to the current folder, or to that of this file",
+    "Images.__init__()": "as in fedbus.Images(224, channels=3)",
+    "Model.__init__()": "as in fedbus.Model(net, fedbus.Images(224), classes=10)",
+    "module 'fedbus' has no attribute": "the input of a model is a fedbus.Images, Vectors or Text",
+}
+"""Hints by a part of the exception's message."""
+
+
+@dataclass
+class _Imports:
+    """Folders on Python's search path and loaded modules that belong to the latest program.
+
+    They stay until the next program runs, because a model may import modules in its forward pass.
+    """
+
+    folders: list[str] = field(default_factory=list)
+    modules: list[str] = field(default_factory=list)
+
+
+class _StandardModules(MetaPathFinder):
+    """Finds the standard library before a file of the program with the same name, such as ``profile.py``."""
+
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if path is not None or fullname not in sys.stdlib_module_names:
+            return None
+        return PathFinder.find_spec(fullname, [folder for folder in sys.path if folder not in _latest.folders])
+
+
+_latest = _Imports()
+_standard_modules = _StandardModules()
+
+
+@contextmanager
+def run_program(path: Path) -> Iterator[ModuleType]:
+    """Run a file, and forget the modules that an earlier program imported from its own folders.
+
+    The file can import modules beside it, the packages around it, and modules in the current folder. Its name is not
+    ``__main__``, but inside the block, its module also stands for the main program. So ``torch.load`` finds the classes
+    of a module that the file has saved as a program. Inside the block, the command line has no arguments.
+    """
+    _forget_latest()
+    path = path.absolute()
+    package = _outermost_package(path)
+    folders, modules, main, arguments = list(sys.path), set(sys.modules), sys.modules["__main__"], sys.argv
+    own = dict.fromkeys(map(str, (path.parent, (package or path).parent, Path.cwd())))
+    _latest.folders = [folder for folder in own if folder not in folders]
+    sys.path[:0] = _latest.folders
+    sys.meta_path.insert(0, _standard_modules)
+    sys.argv = [str(path)]
+    try:
+        yield _load(path, package)
+    finally:
+        sys.argv, sys.modules["__main__"] = arguments, main
+        # The program may have added folders too.
+        _latest.folders = [folder for folder in sys.path if folder not in folders]
+        _latest.modules = [name for name in sys.modules if name not in modules and _is_own(sys.modules[name])]
+
+
+def _load(path: Path, package: Path | None) -> ModuleType:
+    """Load a file, or the outermost package that contains it and then the file as a part of the package."""
+    outermost = package or path
+    name = outermost.stem.replace(".", "_")
+    while name in sys.modules or name in sys.stdlib_module_names:
+        # Libraries must not get the program instead of the module that they import.
+        name += "_"
+    spec = spec_from_file_location(name, package / "__init__.py" if package else path)
+    assert spec is not None
+    assert spec.loader is not None
+    module = module_from_spec(spec)
+    # Dataclasses and pickle look for a class in the module that it names.
+    sys.modules[name] = sys.modules["__main__"] = module
+    spec.loader.exec_module(module)
+    if package:
+        parts = path.relative_to(package).with_suffix("").parts
+        module = importlib.import_module(".".join([name, *(part for part in parts if part != "__init__")]))
+        sys.modules["__main__"] = module
+    return module
+
+
+def _outermost_package(path: Path) -> Path | None:
+    """Return the folder of the outermost package that contains a file, or None."""
+    package = None
+    for folder in path.parents:
+        if not (folder / "__init__.py").is_file():
+            break
+        package = folder
+    return package
+
+
+def _forget_latest() -> None:
+    """Remove the latest program from Python's import system."""
+    for name in _latest.modules:
+        sys.modules.pop(name, None)
+    sys.path[:] = [folder for folder in sys.path if folder not in _latest.folders]
+    if _standard_modules in sys.meta_path:
+        sys.meta_path.remove(_standard_modules)
+    _latest.folders, _latest.modules = [], []
+
+
+def _is_own(module: ModuleType) -> bool:
+    """Return whether a module comes from the folders of the latest program."""
+    places = [getattr(module, "__file__", None), *getattr(module, "__path__", ())]
+    return any(
+        is_user_code(place) and any(Path(place).is_relative_to(folder) for folder in _latest.folders)
+        for place in places
+        if isinstance(place, str)
+    )
+
+
+def program_error(source: str, file: Path, error: BaseException) -> FedbusError:
+    """Return the error for an exception that a program has raised. `source` names the program in the message."""
+    where = user_location(error)
+    if isinstance(error, FedbusError):
+        # The program has passed wrong arguments to fedbus.
+        return type(error)(f"{error.message}{where}", hint=error.hint)
+    if isinstance(error, SystemExit):
+        return ExportError(
+            f"{source} ends the program{where}",
+            hint="give arguments of its command line default values, or read them below if __name__ == '__main__'",
+        )
+    message = shorten(COLOURS.sub("", str(error)), MAX_QUOTED, placeholder=" …")
+    return ExportError(f"{source} fails{where}: {type(error).__name__}: {message}", hint=_hint(message, file, error))
+
+
+def _hint(message: str, file: Path, error: BaseException) -> str:
+    if isinstance(error, ImportError) and error.name:
+        name = error.name.partition(".")[0]
+        if (hidden := file.parent / f"{name}.py").exists() and name in sys.modules:
+            return f"rename {hidden.name}: Python has another module of this name"
+        if isinstance(error, ModuleNotFoundError):
+            return f"install the package that contains {name} beside fedbus, or copy {name}.py beside {file.name}"
+    if _NEEDS_GPU.search(message):
+        return "artifacts are built on the CPU: leave out .cuda(), and pass map_location='cpu' to torch.load"
+    return next((hint for part, hint in _HINTS.items() if part in message), "")

@@ -1,0 +1,48 @@
+"""Read tables in the text format of LIBSVM and SVMlight. A row has a label, and then pairs INDEX:NUMBER."""
+
+from __future__ import annotations
+
+import re
+
+import numpy as np
+
+from fedbus.data.errors import TableError
+from fedbus.data.tables.table import Table, check_sparse_size
+from fedbus.data.wording import quoted
+
+_NUMBER = r"[-+]?(?:\d++\.?\d*+|\.\d++)(?:[eE][-+]?\d++)?"
+_ROW = re.compile(rf"\s*(?P<label>{_NUMBER})(?:\s+qid:\d+)?(?P<pairs>(?:\s+\d{{1,9}}:{_NUMBER})*+)\s*(?:#.*)?")
+_PEEKED = 20
+"""Lines that show whether a text has this format."""
+
+
+def is_libsvm(text: str) -> bool:
+    """Return whether a text begins with rows such as `+1 3:0.5 7:1`."""
+    lines = [line for line in text.lstrip().split("\n", _PEEKED)[:_PEEKED] if line.strip()]
+    rows = [_ROW.fullmatch(line) for line in lines]
+    # A single pair may be a time of day.
+    return all(rows) and any(row and row["pairs"].count(":") > 1 for row in rows)
+
+
+def read_libsvm(source: str, text: str) -> Table:
+    """Return the columns `label`, `feature 1`, `feature 2` and so on. Raise TableError for a malformed row."""
+    labels, rows = {}, []
+    for number, line in enumerate(text.split("\n"), 1):
+        if not line.strip():
+            continue
+        if (match := _ROW.fullmatch(line)) is None:
+            raise TableError(
+                f"{source}, row {number}: {quoted(line)} is not one label followed by INDEX:NUMBER",
+                hint="correct the row",
+            )
+        labels[number] = float(match["label"])
+        pairs = np.array(match["pairs"].replace(":", " ").split(), np.float64)
+        rows.append((pairs[::2].astype(np.int32), pairs[1::2]))
+    last = max(int(indices.max(initial=0)) for indices, _ in rows)
+    first = min(int(indices.min(initial=1)) for indices, _ in rows)
+    check_sparse_size(source, len(rows), last + 1 - first)
+    values = np.zeros((last + 1, len(rows)))
+    for row, (indices, numbers) in enumerate(rows):
+        values[indices, row] = numbers
+    features = {f"feature {index}": values[index] for index in range(first, last + 1)}
+    return Table(source, {"label": np.array([*labels.values()]), **features}, numbers=[*labels], sparse=True)

@@ -1,0 +1,61 @@
+"""Convert columns whose cells each have a list of numbers, such as the pixels of an image, into arrays."""
+
+from __future__ import annotations
+
+import math
+import re
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.tables.table import Table
+
+_NUMBER = r"[-+]?\d[\d.eE+-]*"
+_LIST = re.compile(rf"\[?\s*{_NUMBER}(?:[\s,;]+{_NUMBER}){{7,}}\s*\]?")
+"""At least eight numbers. Fewer may be a phone number, or one number with blanks between thousands."""
+_SIGNS = str.maketrans("[],;", "    ")
+_MIN_SIDE = 8
+"""Smallest width of an image in pixels. Other lists may have a square number of values by chance."""
+
+
+def unpack_lists(table: Table) -> Table:
+    """Return a table in which columns of lists are arrays [n, numbers], or images uint8 [n, side, side].
+
+    A square number of whole numbers up to 255 is an image. Rows with an empty list are skipped. Lists of unequal length
+    stay text.
+    """
+    for name, column in table.columns.items():
+        first = next((cell for cell in column.tolist() if cell), None) if column.dtype == object else None
+        if not isinstance(first, str) or not _LIST.fullmatch(first.strip()):
+            continue
+        lists = [_numbers(cell) for cell in column.tolist()]
+        filled = np.array([len(numbers) > 0 for numbers in lists])
+        lengths = {len(numbers) for numbers in lists if len(numbers)}
+        if len(lengths) > 1:
+            note = f"{name} has lists of {min(lengths)} to {max(lengths)} numbers; a model needs equal lengths"
+            table = table.noting(note)
+            continue
+        if not filled.all():
+            table = table.noting(f"skipped {np.count_nonzero(~filled)} rows with an empty list in {name}").at(filled)
+        array = _as_image(np.stack([numbers for numbers in lists if len(numbers)]))
+        if array.ndim == 3:
+            table = table.noting(f"{name} has images of {array.shape[1]} x {array.shape[2]} pixels")
+        table = table.with_columns({**table.columns, name: array})
+    return table
+
+
+def _numbers(cell: object) -> NDArray[np.float32]:
+    """Return the numbers of a cell, or none if it is empty or has anything else."""
+    try:
+        return np.array(cell.translate(_SIGNS).split() if isinstance(cell, str) else (), np.float32)
+    except ValueError:
+        return np.empty(0, np.float32)
+
+
+def _as_image(lists: NDArray[np.float32]) -> NDArray[np.float32] | NDArray[np.uint8]:
+    side = math.isqrt(lists.shape[1])
+    if side * side != lists.shape[1] or side < _MIN_SIDE:
+        return lists
+    if lists.min() < 0 or lists.max() > 255 or np.any(lists % 1):
+        return lists
+    return lists.astype(np.uint8).reshape(-1, side, side)
