@@ -30,11 +30,11 @@ from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
 from fedbus.data.fashion_mnist import CLASSES, DEFAULT_SOURCE, load_split
 
 MEAN, STD = (0.5,), (0.5,)
-RARE_CLASSES = (CLASSES.index("sneaker"), CLASSES.index("bag"))
-POOL = (range(40_000), range(42_000, 60_000))
+SCARCE_CLASSES = (CLASSES.index("sneaker"), CLASSES.index("bag"))
+IMAGE_POOL = (range(40_000), range(42_000, 60_000))
 """The Fashion-MNIST images to choose from: all but those of the sample's users."""
-RARE_IMAGES = 15
-"""Number of images of each rare class that the base model is trained on."""
+SCARCE_IMAGES = 15
+"""Number of images of each scarce class that the base model is trained on."""
 _EPOCHS, _BATCH, _RATE, _SEED = 11, 64, 2e-3, 0
 DEFAULT_DIRECTORY = Path(__file__).parent / "default"
 OPTIONS = BuildOptions(mode="lora:8", optimizer="sgd", learning_rate=0.05, label_smoothing=0.1)
@@ -64,11 +64,11 @@ def _base_config() -> ViTConfig:
 
 
 def base_indices(labels: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Return the indices of the images in `POOL`, with only the first `RARE_IMAGES` of each rare class."""
-    pool = np.concatenate([np.arange(part.start, part.stop) for part in POOL])
+    """Return the indices of the images in `IMAGE_POOL`, with only the first `SCARCE_IMAGES` of each scarce class."""
+    pool = np.concatenate([np.arange(part.start, part.stop) for part in IMAGE_POOL])
     keep = np.ones(len(pool), dtype=bool)
-    for label in RARE_CLASSES:
-        keep[np.flatnonzero(labels[pool] == label)[RARE_IMAGES:]] = False
+    for label in SCARCE_CLASSES:
+        keep[np.flatnonzero(labels[pool] == label)[SCARCE_IMAGES:]] = False
     return pool[keep]
 
 
@@ -123,7 +123,7 @@ def _write_base(directory: Path, source: Path) -> None:
     (directory / "preprocessor_config.json").write_text(processor, encoding="utf-8")
 
 
-def accuracies(directory: Path, source: Path) -> dict[str, float]:
+def measure_accuracies(directory: Path, source: Path) -> dict[str, float]:
     """Return the accuracy of the built model on each of the held-out sets A and B."""
     manifest = load_manifest(directory)
     trainer = NativeTrainer(manifest, artifact_paths(manifest, directory))
@@ -157,7 +157,7 @@ def main() -> None:
         manifest.trainable_count,
         manifest.build.max_gradient_error,
     )
-    for name, accuracy in accuracies(arguments.directory, arguments.source).items():
+    for name, accuracy in measure_accuracies(arguments.directory, arguments.source).items():
         log.info("accuracy on %s: %.4f", name, accuracy)
 
 

@@ -1,4 +1,4 @@
-"""Exceptions of the artifacts package, each with a stable error code."""
+"""Define the errors of building, loading and exporting artifacts, each with a stable code."""
 
 from __future__ import annotations
 

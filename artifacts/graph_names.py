@@ -36,13 +36,13 @@ LOGITS = "logits"
 QUANTITY = "quantity"
 """Output of an exported model that estimates a quantity, in its own unit: float32 [n]."""
 # Parts that peft's wrapper modules add to parameter names.
-_WRAPPING = re.compile(r"base_model\.model\.|base_layer\.|modules_to_save\.default\.|(?<=lora_[AB]\.)default\.")
+_WRAPPER_NAMES = re.compile(r"base_model\.model\.|base_layer\.|modules_to_save\.default\.|(?<=lora_[AB]\.)default\.")
 LEARNING_RATE_INITIALIZER = "fedbus.learning_rate"
 
 
 def plain_name(name: str) -> str:
     """Return a parameter's name without the parts that peft's wrapper modules add."""
-    return _WRAPPING.sub("", name)
+    return _WRAPPER_NAMES.sub("", name)
 
 
 def exported_name(name: str) -> str:

@@ -9,12 +9,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.manifest import FOLDED
+from fedbus.artifacts.manifest import FOLDED_PREFIX
 from fedbus.artifacts.options import LORA_SCALE
 
 _Floats = NDArray[np.float32]
 OTHER_FORMATS_HINT = "export the ONNX model: --format onnx --format raw"
-_LORA = re.compile(r"\.lora_[AB]\.weight$")
+_LORA_NAME = re.compile(r"\.lora_[AB]\.weight$")
 
 
 def merge_lora(weights: Mapping[str, _Floats]) -> dict[str, _Floats]:
@@ -44,7 +44,7 @@ def merge_lora(weights: Mapping[str, _Floats]) -> dict[str, _Floats]:
 
 def is_model_parameter(name: str) -> bool:
     """Return False for tensors that the build adds: LoRA matrices, and constants that it computes, such as masks."""
-    return not _LORA.search(name) and not name.startswith(FOLDED)
+    return not _LORA_NAME.search(name) and not name.startswith(FOLDED_PREFIX)
 
 
 def complete_weights(weights: Mapping[str, _Floats], like: Mapping[str, _Floats]) -> dict[str, _Floats]:
@@ -53,5 +53,5 @@ def complete_weights(weights: Mapping[str, _Floats], like: Mapping[str, _Floats]
     Added LoRA matrices are zero, so that they have no effect.
     """
     missing = {name: value for name, value in like.items() if name not in weights}
-    added = {name: np.zeros_like(value) if _LORA.search(name) else value for name, value in missing.items()}
+    added = {name: np.zeros_like(value) if _LORA_NAME.search(name) else value for name, value in missing.items()}
     return {**weights, **added}

@@ -1,4 +1,4 @@
-"""The manifest of an artifact folder. It lists the files with their digests and describes model and training.
+"""Define and load an artifact folder's manifest, which describes its files, its model and its training.
 
 A *role*, such as ``step``, is the key of a file in the manifest.
 """
@@ -12,7 +12,7 @@ from typing import Annotated, Literal, Self
 from pydantic import BeforeValidator, Field, JsonValue, ValidationError, model_validator
 
 from fedbus.artifacts.errors import ArtifactIntegrityError, ManifestError
-from fedbus.artifacts.model_specs import OMIT_NONE, Frozen, ImageSpec, ModelFacts
+from fedbus.artifacts.model_specs import OMIT_NONE, ImageSpec, ManifestPart, ModelFacts
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.process.files import sha256_of
 from fedbus.bus.schemas.problems import describe_error
@@ -33,15 +33,15 @@ VIT_PREFIX = "vit_prefix"
 """The role of that file."""
 HEAD_EPOCHS = 3
 """Default number of local epochs for a model of which only a new head is trained."""
-MAX_NAME = 200
+MAX_NAME_LENGTH = 200
 """Longest name of artifacts, in characters."""
-FOLDED = "settled_"
+FOLDED_PREFIX = "settled_"
 """Prefix of the names of constants that the build computes, such as masks. They depend on no input or parameter."""
-LAYERS = "layers"
+LAYERS_KEY = "layers"
 """Key in `base` of a suggested model's layers as torch prints them, because its user has no source code of it."""
 SUGGESTED = "suggested"
 """Key of `ArtifactManifest.base` with the reason for a model that fedbus suggested."""
-POOLING = "pooling"
+POOLING_KEY = "pooling"
 """Key of `ArtifactManifest.base` with the settings of `MeanPoolingClassifier`, if it is the model."""
 TRAINABLE = "trainable"
 """The role of the file with the initial trainable parameters, as raw little-endian float32. It is always present."""
@@ -52,15 +52,15 @@ TOKENIZER = "tokenizer"
 _FORWARD_BYTES = 8 * 1024 * 1024
 # Largest number of examples in a forward pass. Larger batches are not faster, and users may have 50,000 examples.
 _FORWARD_EXAMPLES = 1_000
-_WHOLE = ("training_model", "eval_model", "checkpoint")
-_SPLIT = ("prefix_model", "suffix_training_model", "suffix_eval_model", "suffix_checkpoint")
-_Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,63}$")]
+_WHOLE_ROLES = ("training_model", "eval_model", "checkpoint")
+_SPLIT_ROLES = ("prefix_model", "suffix_training_model", "suffix_eval_model", "suffix_checkpoint")
+_Identifier = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,63}$")]
 OptimizerKind = Literal["sgd", "momentum", "adamw"]
 ReducedAs = Literal["float16", "int8"]
 """Storage formats of a frozen backbone that take fewer bytes than float32."""
 
 
-class OptimizerFacts(Frozen):
+class OptimizerFacts(ManifestPart):
     """The optimizer and its settings.
 
     A stateless optimizer keeps nothing between steps, so an engine can use one session for the tasks of many users. The
@@ -77,7 +77,7 @@ class OptimizerFacts(Frozen):
     proximal: Annotated[float, Field(ge=0, exclude_if=lambda mu: not mu, description="FedProx's mu")] = 0.0
 
 
-class TrainableTensor(Frozen):
+class TrainableTensor(ManifestPart):
     """A trainable tensor. `offset` is its position in the contiguous parameter buffer, in float32 elements."""
 
     name: str
@@ -95,7 +95,7 @@ class TrainableTensor(Frozen):
         return slice(self.offset, self.offset + self.count)
 
 
-class ArtifactFile(Frozen):
+class ArtifactFile(ManifestPart):
     """A file of the folder: its path relative to the manifest, size in bytes and SHA-256 in hex."""
 
     path: str
@@ -121,7 +121,7 @@ def _without_null(files: object) -> object:
     return {role: file for role, file in files.items() if file is not None} if isinstance(files, dict) else files
 
 
-class BackboneSpec(Frozen):
+class BackboneSpec(ManifestPart):
     """The frozen backbone for the engine `ort-training`: the layers before the first trained one.
 
     `shape` is that of its activations for one example, float32. `input` and `output` are the names of its input and
@@ -133,7 +133,7 @@ class BackboneSpec(Frozen):
     shape: Annotated[tuple[Annotated[int, Field(gt=0)], ...], Field(min_length=1, max_length=2)]
 
 
-class MemoryEstimate(Frozen):
+class MemoryEstimate(ManifestPart):
     """Estimated memory of an engine in bytes, which limits the batch size and shows how much a model needs.
 
     `parameters` covers all parameters, and the gradient and AdamW's two moments of the trained ones.
@@ -154,7 +154,7 @@ class MemoryEstimate(Frozen):
         return max(1, min(_FORWARD_EXAMPLES, _FORWARD_BYTES // self.forward_per_image))
 
 
-class BuildInfo(Frozen):
+class BuildInfo(ManifestPart):
     """How the artifacts were built, and their largest differences from torch.
 
     `max_gradient_error` is the largest L2 norm of the difference in one tensor's gradient, relative to the norm of the
@@ -179,7 +179,7 @@ class BuildInfo(Frozen):
     dropouts: Annotated[int | None, OMIT_NONE] = None
 
 
-class ReducedPrefix(Frozen):
+class ReducedPrefix(ManifestPart):
     """A frozen backbone stored as float16 or int8, and its difference from float32 on random inputs.
 
     `features_error` is the L2 norm of the difference in the activations, relative to their norm. `same_predictions` is
@@ -191,7 +191,7 @@ class ReducedPrefix(Frozen):
     same_predictions: Annotated[float, Field(ge=0, le=1)]
 
 
-class StepSpec(Frozen):
+class StepSpec(ManifestPart):
     """A training step as one graph of standard ONNX operators, for the engine `step`.
 
     `features` is the shape of one example's input to the trained part, float32. `outputs` is the shape of its outputs
@@ -207,7 +207,7 @@ class StepSpec(Frozen):
     reduced: Annotated[ReducedPrefix | None, OMIT_NONE] = None
 
 
-class ArtifactManifest(Frozen):
+class ArtifactManifest(ManifestPart):
     """Description of an artifact folder, for clients, aggregator and evaluator.
 
     `kind` is the model's task type. `mode` selects the trained parameters. `base` describes where the model is from.
@@ -220,8 +220,8 @@ class ArtifactManifest(Frozen):
     """
 
     version: Literal[1]
-    name: Annotated[str, Field(max_length=MAX_NAME)]
-    kind: _Name = DEFAULT_KIND
+    name: Annotated[str, Field(max_length=MAX_NAME_LENGTH)]
+    kind: _Identifier = DEFAULT_KIND
     mode: Annotated[str, Field(pattern=r"^(head|head-weight|full|last-[1-9][0-9]*|lora:[1-9][0-9]*|\S*[.*?\[]\S*)$")]
     model: ModelFacts
     inputs: tuple[str, ...]
@@ -230,8 +230,8 @@ class ArtifactManifest(Frozen):
     optimizer: OptimizerFacts
     trainable: tuple[TrainableTensor, ...]
     trainable_count: Annotated[int, Field(gt=0)]
-    files: Annotated[dict[_Name, ArtifactFile], BeforeValidator(_without_null)]
-    engines: dict[_Name, tuple[_Name, ...]] = Field(default={})
+    files: Annotated[dict[_Identifier, ArtifactFile], BeforeValidator(_without_null)]
+    engines: dict[_Identifier, tuple[_Identifier, ...]] = Field(default={})
     prefix: BackboneSpec | None = None
     step: Annotated[StepSpec | None, OMIT_NONE] = None
     memory: MemoryEstimate
@@ -295,9 +295,9 @@ class ArtifactManifest(Frozen):
 
     @model_validator(mode="after")
     def _roles_have_files(self) -> Self:
-        if self.prefix is None and (split := self.files.keys() & set(_SPLIT)):
+        if self.prefix is None and (split := self.files.keys() & set(_SPLIT_ROLES)):
             raise ValueError(f"{', '.join(sorted(split))} without the field 'prefix'")
-        required = {TRAINABLE, *(_SPLIT if self.prefix is not None else ())}
+        required = {TRAINABLE, *(_SPLIT_ROLES if self.prefix is not None else ())}
         if missing := required.union(*self.engines.values()) - self.files.keys():
             raise ValueError(f"no file for {', '.join(sorted(missing))}")
         return self
@@ -316,7 +316,7 @@ class ArtifactManifest(Frozen):
 
 def training_roles(*, split: bool) -> tuple[str, ...]:
     """Return the roles of the files that the engine `ort-training` opens, with or without a separate backbone."""
-    return *(_SPLIT if split else _WHOLE), "optimizer_model"
+    return *(_SPLIT_ROLES if split else _WHOLE_ROLES), "optimizer_model"
 
 
 def load_manifest(directory: Path, *, verify: bool = True) -> ArtifactManifest:

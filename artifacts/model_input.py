@@ -16,18 +16,18 @@ from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.class_names import bounded, make_unique
+from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.dataset import DatasetManifest, ExampleFormat
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing, as_size
-from fedbus.data.image_processors import EXAMPLE, FILE_NAME, TIMM, ImageSteps, steps_of
+from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
 
 RESIZING = "resizing"
 """Key in the manifest's `base` of how the images of the model are resized."""
-SIZE_HINT = f"write the size into {FILE_NAME} in the model's folder, such as {EXAMPLE}"
+SIZE_HINT = f"write the size into {FILE_NAME} in the model's folder, such as {EXAMPLE_FILE}"
 _HINT = "name a folder of training artifacts, or one that save_pretrained wrote"
-_RESIZING = TypeAdapter(Resizing)
+_RESIZING_ADAPTER = TypeAdapter(Resizing)
 
 
 @dataclass(frozen=True)
@@ -74,7 +74,7 @@ def image_steps(
     if isinstance(size, list | tuple) and len(size) == 2:
         model_size = (size[0], size[1])
     if "pretrained_cfg" in config:
-        steps = steps_of({**config, "image_processor_type": TIMM}, channels=channels)
+        steps = steps_of({**config, "image_processor_type": TIMM_PROCESSOR}, channels=channels)
     elif settings:
         steps = steps_of(settings, config.get("model_type", ""), channels=channels, model_size=model_size)
     else:
@@ -111,7 +111,7 @@ def input_of(manifest: ArtifactManifest) -> ModelInput:
 
 def describe_resizing(resizing: Resizing) -> dict[str, Any]:
     """Return the value of `RESIZING` in a manifest, which always has the three main fields."""
-    described: dict[str, Any] = _RESIZING.dump_python(resizing, mode="json")
+    described: dict[str, Any] = _RESIZING_ADAPTER.dump_python(resizing, mode="json")
     return {"whole": None, **described}
 
 
@@ -120,7 +120,7 @@ def _resizing(manifest: ArtifactManifest, image: ImageFormat) -> Resizing:
     recorded, processor = manifest.base.get(RESIZING), manifest.base.get("processor")
     if recorded is not None:
         try:
-            return _RESIZING.validate_python(recorded)
+            return _RESIZING_ADAPTER.validate_python(recorded)
         except ValidationError as error:
             raise ManifestError(f"the manifest has an invalid {RESIZING}: {describe_error(error)}") from None
     if isinstance(processor, dict):
@@ -154,11 +154,11 @@ def _classes(config: Mapping[str, Any], directory: Path) -> tuple[str, ...]:
     """Return the class names in a model's configuration, in the order of the logits."""
     if isinstance(names := config.get("label_names"), list):
         # The library timm writes a list.
-        return bounded(make_unique(map(str, names)))
+        return check_name_lengths(make_unique(map(str, names)))
     labels = config.get("id2label", {})
     if not isinstance(labels, dict):
         raise PreparationError(f"{directory}/config.json is not that of an image classifier", hint=_HINT)
-    return bounded(make_unique(str(labels[key]) for key in sorted(labels, key=int)))
+    return check_name_lengths(make_unique(str(labels[key]) for key in sorted(labels, key=int)))
 
 
 def _channels(count: object) -> Any:

@@ -14,13 +14,13 @@ OMIT_NONE = Field(exclude_if=lambda value: value is None)
 """Leaves a field out of the manifest if it is None."""
 
 
-class Frozen(BaseModel):
+class ManifestPart(BaseModel):
     """Base of all parts of a manifest. They are immutable, and reject unknown fields."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
 
-class ImageSpec(Frozen):
+class ImageSpec(ManifestPart):
     """An image classifier. It takes images [channels, height, width] with pixel = (uint8/255 - mean) / std.
 
     `image_size` is the side of square images in pixels, or a pair of height and width.
@@ -58,7 +58,7 @@ class ImageSpec(Frozen):
         return (self.channels, self.height, self.width)
 
 
-class QuantitySpec(Frozen):
+class QuantitySpec(ManifestPart):
     """The unit of a model that estimates a quantity, such as a price.
 
     The torch module returns (quantity - mean) / deviation. The artifacts' graphs return an output for each level of the
@@ -70,7 +70,7 @@ class QuantitySpec(Frozen):
     deviation: Annotated[float, Field(gt=0)]
 
 
-class VectorSpec(Frozen):
+class VectorSpec(ManifestPart):
     """A model of vectors. An example has `values` float32 numbers, which the model takes as stored in the data.
 
     A classifier has no `quantity`. With `quantity`, the classes are levels of a quantity, in ascending order.
@@ -95,7 +95,7 @@ class VectorSpec(Frozen):
         return (self.values,)
 
 
-class TextSpec(Frozen):
+class TextSpec(ManifestPart):
     """A model that predicts the next token. It takes windows of `tokens` token ids, stored as float32 numbers.
 
     `classes` are the tokens in the order of their ids.
@@ -113,7 +113,7 @@ class TextSpec(Frozen):
         return (self.tokens,)
 
 
-class TextClassifierSpec(Frozen):
+class TextClassifierSpec(ManifestPart):
     """A classifier of texts. It takes `tokens` token ids below `vocabulary`, stored as float32 numbers.
 
     Shorter texts are followed by the token `padding`, which the model ignores.

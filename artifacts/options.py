@@ -16,8 +16,8 @@ FEW_PHOTOS_MODEL = "timm/mobilenetv3_small_100.lamb_in1k"
 LORA_SCALE = 2.0
 """LoRA adds the low-rank product B A, multiplied by this factor, to a weight. `peft` calls it alpha / rank."""
 
-_PATTERN = re.compile(r"^(?:(head|head-weight|full)|last-([1-9]\d{0,3})|lora:([1-9]\d{0,3}))$")
-_NAMES = re.compile(r"^(?=.*[.*?\[])[^\s]{1,200}$")
+_MODE_PATTERN = re.compile(r"^(?:(head|head-weight|full)|last-([1-9]\d{0,3})|lora:([1-9]\d{0,3}))$")
+_NAMES_PATTERN = re.compile(r"^(?=.*[.*?\[])[^\s]{1,200}$")
 STATE_ROWS: dict[OptimizerKind, int] = {"sgd": 0, "momentum": 1, "adamw": 2}
 """Number of vectors in the state of each optimizer."""
 MOMENTUM = 0.9
@@ -52,9 +52,9 @@ def parse_mode(text: str) -> TrainMode:
 
     A pattern has at most 200 characters, no spaces, and a dot or one of `*?[`. Raises TrainModeError for other text.
     """
-    match = _PATTERN.match(text)
+    match = _MODE_PATTERN.match(text)
     if match is None:
-        if _NAMES.match(text):
+        if _NAMES_PATTERN.match(text):
             return TrainMode("names", names=text)
         raise TrainModeError(
             f"unknown training mode {text!r}",
@@ -70,7 +70,7 @@ def parse_mode(text: str) -> TrainMode:
 
 
 @dataclass(frozen=True)
-class Option:
+class BuildFlag:
     """Makes a setting an option of `fedbus artifacts build`.
 
     Attributes:
@@ -103,32 +103,33 @@ class BuildOptions:
     mode: str
     optimizer: Annotated[
         OptimizerKind,
-        Option("Optimizer of the training steps. Default: sgd, or what suits a suggested model.", suggested=True),
+        BuildFlag("Optimizer of the training steps. Default: sgd, or what suits a suggested model.", suggested=True),
     ] = "sgd"
     learning_rate: Annotated[
         float,
-        Option(
+        BuildFlag(
             "Default learning rate. A run can set another one. Default: 0.03, or what suits a suggested model.",
             suggested=True,
         ),
     ] = 0.03
     weight_decay: Annotated[
-        float, Option("Decoupled weight decay. Each step multiplies parameters by 1 - learning rate * decay.", least=0)
+        float,
+        BuildFlag("Decoupled weight decay. Each step multiplies parameters by 1 - learning rate * decay.", least=0),
     ] = 0.0
-    clip_norm: Annotated[float | None, Option("Clip the gradient to this L2 norm. Default: no clipping.")] = None
+    clip_norm: Annotated[float | None, BuildFlag("Clip the gradient to this L2 norm. Default: no clipping.")] = None
     proximal: Annotated[
         float,
-        Option("Coefficient mu of FedProx, which keeps local models close to the round's model. 0: off.", least=0),
+        BuildFlag("Coefficient mu of FedProx, which keeps local models close to the round's model. 0: off.", least=0),
     ] = 0.0
     label_smoothing: Annotated[
-        float, Option("Label smoothing: fraction of the target probability spread over all classes.", least=0)
+        float, BuildFlag("Label smoothing: fraction of the target probability spread over all classes.", least=0)
     ] = 0.0
     backbone_dtype: Annotated[
         Literal["float32", ReducedAs],
-        Option("Precision of the frozen layers. float16 halves the download, int8 quarters it."),
+        BuildFlag("Precision of the frozen layers. float16 halves the download, int8 quarters it."),
     ] = "float32"
-    licence: Annotated[str | None, Option("Licence of the base model. Default: that of its model card.")] = None
-    seed: Annotated[int, Option("Random seed for the initial weights of LoRA and of a new head.", least=0)] = 0
+    licence: Annotated[str | None, BuildFlag("Licence of the base model. Default: that of its model card.")] = None
+    seed: Annotated[int, BuildFlag("Random seed for the initial weights of LoRA and of a new head.", least=0)] = 0
     engines: tuple[str, ...] = (ORT_TRAINING, STEP, STEP_HALF)
     exact_masks: bool = False
 

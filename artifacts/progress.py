@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from threading import Event, Thread
 
 Stage = Callable[[str], None]
-EVERY_S = 5.0
+REPORT_INTERVAL_S = 5.0
 """Seconds between two reports of the same part."""
 
 
-class Progress:
+class StageReporter:
     """Report each new part of the work at once, and repeat it with the seconds that have passed.
 
     Attributes:
@@ -36,9 +36,9 @@ class Progress:
 
 
 @contextmanager
-def repeating(report: Stage, *, every_s: float = EVERY_S) -> Iterator[Progress]:
-    """Yield a `Progress` that repeats its reports until the block ends. They come from a thread of their own."""
-    progress, ended = Progress(report), Event()
+def repeating(report: Stage, *, every_s: float = REPORT_INTERVAL_S) -> Iterator[StageReporter]:
+    """Yield a `StageReporter` that repeats its reports until the block ends. They come from a thread of their own."""
+    progress, ended = StageReporter(report), Event()
 
     def repeat() -> None:
         while not ended.wait(every_s):

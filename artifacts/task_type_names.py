@@ -1,4 +1,4 @@
-"""Names of the task types that both the manifests of artifacts and the settings of runs treat specially.
+"""Name the task types that both the manifests of artifacts and the settings of runs treat specially.
 
 A task type decides what a model's inputs and outputs mean. All of them are in ``agents/core/learning/task_types``.
 """

@@ -21,7 +21,7 @@ from fedbus.artifacts.ort_training.checkpoint import EXPORT_ROLES, read_checkpoi
 Weights = dict[str, NDArray[np.float32]]
 """Parameters by their names in the artifacts' graphs."""
 
-_FROZEN = ("weights", "exact_weights")
+_FROZEN_ROLES = ("weights", "exact_weights")
 """Roles of the files with frozen weights. Either file may be absent.
 
 `exact_weights` contains the float32 weights of a backbone that is also stored as float16 or int8.
@@ -40,7 +40,7 @@ def whole_model(manifest: ArtifactManifest) -> tuple[str, ...]:
     if "predict" not in roles:
         raise ModelExportError(f"the artifacts {manifest.name!r} contain no graph of the full model")
     prefix = "exact_prefix" if "exact_prefix" in roles else "prefix"
-    return ("predict", *(role for role in (prefix, *_FROZEN, TOKENIZER) if role in roles))
+    return ("predict", *(role for role in (prefix, *_FROZEN_ROLES, TOKENIZER) if role in roles))
 
 
 def read_weights(manifest: ArtifactManifest, files: Mapping[str, Path], trained: NDArray[np.float32]) -> Weights:
@@ -61,6 +61,8 @@ def read_weights(manifest: ArtifactManifest, files: Mapping[str, Path], trained:
 
 def _read_frozen(files: Mapping[str, Path]) -> Weights:
     try:
-        return {name: value for role in _FROZEN if role in files for name, value in load_file(files[role]).items()}
+        return {
+            name: value for role in _FROZEN_ROLES if role in files for name, value in load_file(files[role]).items()
+        }
     except (OSError, SafetensorError) as error:
         raise ModelExportError(f"the weights cannot be read: {error}", hint="build the artifacts again") from None

@@ -26,7 +26,7 @@ from fedbus.bus.schemas.envelope import Event, Stored, new_event
 from fedbus.bus.schemas.payload import Live, Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, filter_of, live_subject, valid_token
 from fedbus.bus.schemas.values import Ref
-from fedbus.bus.stream.dead_letter_index import dead_letters, list_dead_letters
+from fedbus.bus.stream.dead_letter_index import list_dead_letters, read_dead_letters
 from fedbus.bus.stream.dead_letters import DeadLetter, send_to_dlq
 from fedbus.bus.stream.event_reader import EventReader
 from fedbus.bus.stream.live_reader import LiveReader
@@ -200,13 +200,13 @@ class Bus:
 
     async def dead_letters(self) -> list[DeadLetter]:
         """Return the open dead letters, oldest first: those not handled since, and not removed with ``settle``."""
-        return await dead_letters(self.connection)
+        return await read_dead_letters(self.connection)
 
     async def list_dead_letters(self, first: int, newest: int) -> tuple[list[DeadLetter], int]:
         """Return some open dead letters, oldest first, and the number of all open ones.
 
         The list has the ``first`` oldest and the ``newest`` newest ones. If there are many, this is faster than
-        ``dead_letters``.
+        ``read_dead_letters``.
         """
         return await list_dead_letters(self.connection, first, newest)
 

@@ -1,4 +1,4 @@
-"""The interface of the event bus that starts, labels, records and analyses runs.
+"""Define what code may expect of an event bus and its object store, with or without a broker.
 
 ``fedbus.bus.client.Bus`` implements it with a broker, and ``fedbus.bus.memory.bus.MemoryBus`` in the memory of one
 process. A contract test runs against both. The functions here work with both.
@@ -46,7 +46,7 @@ class CaughtUp:
     sequence: int
 
 
-def conflict(subject: str, sequence: int) -> ConflictingEventError:
+def conflict_error(subject: str, sequence: int) -> ConflictingEventError:
     """Return the error for an event on ``subject``, which already has one with this sequence."""
     return ConflictingEventError(
         f"{subject} already has an event with other data (sequence {sequence})",

@@ -1,4 +1,4 @@
-"""Class names: read them from a file, make them unique, and find the classes that a label stands for."""
+"""Give each class a unique name, and find it by the spellings that files and labels have."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def as_given(classes: Sequence[str]) -> tuple[str, ...]:
     )
 
 
-def bounded(names: tuple[str, ...]) -> tuple[str, ...]:
+def check_name_lengths(names: tuple[str, ...]) -> tuple[str, ...]:
     """Return the names unchanged, or raise ClassNamesError if one is longer than ``MAX_CLASS_NAME`` characters."""
     longest = max(names, key=len, default="")
     if len(longest) > MAX_CLASS_NAME:
@@ -71,14 +71,14 @@ def bounded(names: tuple[str, ...]) -> tuple[str, ...]:
     return names
 
 
-def _bounded(names: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_lengths(names: tuple[str, ...]) -> tuple[str, ...]:
     try:
-        return bounded(names)
+        return check_name_lengths(names)
     except ClassNamesError as error:
         raise ValueError(error.message) from None
 
 
-ClassNames = Annotated[tuple[ClassName, ...], AfterValidator(make_unique), AfterValidator(_bounded)]
+ClassNames = Annotated[tuple[ClassName, ...], AfterValidator(make_unique), AfterValidator(_validate_lengths)]
 """Class names in the order of their ids. Validation makes them unique and rejects names that are too long."""
 
 
@@ -91,7 +91,7 @@ class ClassLookup:
         self._by_folded_name: defaultdict[str, list[str]] = defaultdict(list)
         for name, plain_name in zip(classes, as_given(classes), strict=True):
             self._by_plain_name[plain_name].append(name)
-            for key in {_compared(name), _compared(plain_name)}:
+            for key in {_lookup_key(name), _lookup_key(plain_name)}:
                 self._by_folded_name[key].append(name)
 
     def find(self, label: str) -> tuple[str, ...]:
@@ -102,10 +102,10 @@ class ClassLookup:
         """
         if label in self._classes:
             return (label,)
-        return tuple(self._by_plain_name.get(label) or self._by_folded_name.get(_compared(label)) or ())
+        return tuple(self._by_plain_name.get(label) or self._by_folded_name.get(_lookup_key(label)) or ())
 
 
-def _compared(name: str) -> str:
+def _lookup_key(name: str) -> str:
     # macOS stores the accents of file names as separate characters.
     return folded(without_stop(plain_label(name)))
 
@@ -159,4 +159,4 @@ def read_class_names(path: Path) -> tuple[str, ...]:
             )
     if len(content) < 2 or not all(isinstance(name, str) and name.strip() for name in content):
         raise ClassNamesError(f"{path} must list at least two class names, none of them empty", hint=_HINT)
-    return bounded(make_unique(content))
+    return check_name_lengths(make_unique(content))

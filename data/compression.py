@@ -13,20 +13,20 @@ from typing import Any
 MAX_RATIO = 250
 """Most unpacked bytes for each packed one. Tables shrink to about a tenth and blank images to a hundredth. An archive
 that was made to fill disks reaches a thousand."""
-_COMPRESSED: dict[str, Callable[[Path, str], Any]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
-UNREADABLE = (OSError, EOFError, zlib.error, lzma.LZMAError)
+_OPENERS: dict[str, Callable[[Path, str], Any]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
+READ_ERRORS = (OSError, EOFError, zlib.error, lzma.LZMAError)
 """Exceptions of `read_unpacked` for a file that is missing or damaged."""
 
 
 def unpacked_name(path: Path) -> Path:
     """Return the name that a file has when it is not compressed."""
-    return path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path
+    return path.with_suffix("") if path.suffix.lower() in _OPENERS else path
 
 
 def read_unpacked(path: Path, size: int) -> bytes:
     """Return at most `size` bytes of a file, after decompressing them."""
     blocks: list[bytes] = []
-    with _COMPRESSED.get(path.suffix.lower(), open)(path, "rb") as stream:
+    with _OPENERS.get(path.suffix.lower(), open)(path, "rb") as stream:
         # A single call would reserve memory for `size` bytes.
         while size and (block := stream.read(min(size, 1 << 24))):
             blocks.append(block)

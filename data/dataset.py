@@ -49,7 +49,7 @@ _BYTE_VALUES = 256
 """Size of the vocabulary of texts whose tokens are their bytes."""
 UNLABELLED = -1
 """Class index of examples without a label."""
-_AGAIN = "build the dataset again"
+_REBUILD_HINT = "build the dataset again"
 
 
 class ExampleFormat(NamedTuple):
@@ -236,7 +236,7 @@ class Dataset:
 
     def _read(self, part: DatasetPart, form: ExampleFormat) -> NDArray[Any]:
         path = self.directory / part.path
-        with reading(path, DatasetError, OSError, *BROKEN_TENSORS, hint=_AGAIN), safe_open(path, "np") as stream:
+        with reading(path, DatasetError, OSError, *BROKEN_TENSORS, hint=_REBUILD_HINT), safe_open(path, "np") as stream:
             examples: NDArray[Any] = stream.get_tensor(form.name)
         if examples.dtype != form.dtype or examples.shape != (part.count, *form.shape):
             raise DatasetError(f"{path} has {examples.dtype} {examples.shape}, which does not match the manifest")
@@ -370,10 +370,10 @@ def write_manifest(path: Path, manifest: DatasetManifest) -> None:
 
 
 def _verify(path: Path, sha256: str) -> None:
-    with reading(path, DatasetIntegrityError, OSError, hint=_AGAIN):
+    with reading(path, DatasetIntegrityError, OSError, hint=_REBUILD_HINT):
         actual = sha256_of(path)
     if actual != sha256:
-        raise DatasetIntegrityError(f"{path} has SHA-256 {actual}, not {sha256} as in its manifest", hint=_AGAIN)
+        raise DatasetIntegrityError(f"{path} has SHA-256 {actual}, not {sha256} as in its manifest", hint=_REBUILD_HINT)
 
 
 def write_labels(

@@ -22,15 +22,15 @@ _MARKS = (
 )
 _PEEK_BYTES = 4096
 """Bytes that are enough to recognise a format, UTF-16 without a mark, and binary files."""
-_CONTROL = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f]")
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f]")
 """Control characters except those for line ends, tabs and colours."""
-_PEEKED = 100
+_PEEKED_WORDS = 100
 """Words with other letters than ASCII among which examples for a note are chosen."""
-_SHOWN = 40
+_SHOWN_LENGTH = 40
 """Maximum characters of examples in a note."""
 MAX_TOML_DEPTH = 50
 """Most levels of tables and lists in a TOML file. Settings have about five."""
-AS_UTF8 = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
+ENCODING_HINT = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
 """Hint for a text in an unknown encoding."""
 
 
@@ -76,7 +76,7 @@ def parse_toml(text: str) -> dict[str, Any]:
     raise ValueError(f"it has more than {MAX_TOML_DEPTH} levels of tables and lists")
 
 
-def short_text(path: Path, most_bytes: int) -> str:
+def read_short_text(path: Path, most_bytes: int) -> str:
     """Return the text of a file that may describe another one. It is empty if the file is larger or unreadable."""
     with suppress(OSError, ValueError):
         if path.is_file() and path.stat().st_size <= most_bytes:
@@ -93,12 +93,12 @@ def _unicode_or_windows(content: bytes) -> Decoded:
     if len(re.findall(r"[^\x00-\x7f\ufffd]", repaired)) > damaged:
         return Decoded(repaired, f"is UTF-8 with {damaged} damaged characters, which were replaced by '\ufffd'")
     text = content.decode("cp1252")
-    if _CONTROL.search(text, 0, _PEEK_BYTES):
+    if _CONTROL_CHARACTER.search(text, 0, _PEEK_BYTES):
         raise UnicodeError("it has control characters, as binary files do")
-    found = islice(re.finditer(r"\w*[^\W\x00-\x7f]\w*|[^\w\x00-\x7f]", text), _PEEKED)
+    found = islice(re.finditer(r"\w*[^\W\x00-\x7f]\w*|[^\w\x00-\x7f]", text), _PEEKED_WORDS)
     # Letters show best whether the code page is right.
     words = sorted(dict.fromkeys(word[0] for word in found), key=lambda word: not word.isalnum())
-    examples = " ".join(words[:3])[:_SHOWN]
+    examples = " ".join(words[:3])[:_SHOWN_LENGTH]
     return Decoded(
         text, f"is not UTF-8, so it was read as CP1252, for example {examples!r}; for another code page, use --encoding"
     )
@@ -113,7 +113,7 @@ def _utf_16(content: bytes) -> str | None:
     return "utf-16-le" if odd > even else "utf-16-be"
 
 
-def beginning(path: Path) -> bytes:
+def read_beginning(path: Path) -> bytes:
     """Return the first bytes of a file, enough to detect its format."""
     with path.open("rb") as stream:
         return stream.read(_PEEK_BYTES)
@@ -125,7 +125,7 @@ def is_text(path: Path) -> bool:
         # Reading a pipe could block forever.
         return False
     try:
-        return bool(decode(beginning(path)).text)
+        return bool(decode(read_beginning(path)).text)
     except UnicodeDecodeError as error:
         # The beginning may end between the two halves of a surrogate pair.
         is_cut = error.encoding.startswith("utf-16") and error.start == _PEEK_BYTES - 2

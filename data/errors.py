@@ -154,6 +154,6 @@ def importing(package: str, purpose: str, extra: str) -> Iterator[None]:
         raise SourceMissingError(f"{purpose} needs {package}", hint=install_command(f"fedbus[{extra}]")) from error
 
 
-def incomplete_table(source: str, lack: str = "rows") -> TableError:
+def incomplete_table_error(source: str, lack: str = "rows") -> TableError:
     """Return the error for a file that has no rows, or lacks another part of its format."""
     return TableError(f"{source} has no {lack}", hint="check that the file was saved completely")

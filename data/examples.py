@@ -1,4 +1,4 @@
-"""Labelled examples in memory: select, split and standardise them, and write them into a dataset folder."""
+"""Hold labelled examples in memory, between reading their source and writing their dataset folder."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.bus.schemas.values import MAX_CLASSES
-from fedbus.data.class_names import bounded, sorted_names
+from fedbus.data.class_names import check_name_lengths, sorted_names
 from fedbus.data.dataset import DatasetManifest, ExampleFormat, ImageEntry, SkippedEntry, write_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, as_size
@@ -21,7 +21,7 @@ from fedbus.data.tables.schema import CategoryColumn, Scaling, TableSchema, YesN
 from fedbus.data.user_dataset import form_name
 from fedbus.data.wording import listed
 
-SAME_RANGE = 10
+MAX_RANGE_RATIO = 10
 """Columns that are numbered alike have one scale unless the largest value is this many times that of most columns."""
 
 
@@ -83,14 +83,14 @@ def standardise(parts: Sequence[Examples], scaling: Scaling | None = None) -> li
     if any(part.form.name != "vectors" for part in parts):
         raise PreparationError("only vectors can be standardised")
     if scaling is None or scaling.columns != parts[0].columns:
-        scaling = _merged(_measured(parts[0]), scaling)
+        scaling = _merged_scaling(_measure_scaling(parts[0]), scaling)
     mean, deviation = np.array(scaling.mean), np.array(scaling.deviation)
     return [
         replace(part, values=((part.values - mean) / deviation).astype(np.float32), scaling=scaling) for part in parts
     ]
 
 
-def _merged(measured: Scaling, earlier: Scaling | None) -> Scaling:
+def _merged_scaling(measured: Scaling, earlier: Scaling | None) -> Scaling:
     """Return the earlier parameters of all values that have some, and the measured ones of the others."""
     if earlier is None:
         return measured
@@ -100,14 +100,14 @@ def _merged(measured: Scaling, earlier: Scaling | None) -> Scaling:
     return Scaling(mean=mean, deviation=deviation, columns=measured.columns)
 
 
-def _measured(examples: Examples) -> Scaling:
+def _measure_scaling(examples: Examples) -> Scaling:
     """Return mean and standard deviation of each value."""
     values = examples.values
     mean, deviation = values.mean(axis=0, dtype=np.float64), values.std(axis=0, dtype=np.float64)
     positions = {name: position for position, name in enumerate(examples.columns)}
     for group in series_of(examples.columns).values():
         at = [positions[name] for name in group]
-        if np.abs(values[:, at]).max() <= SAME_RANGE * np.median(np.abs(values[:, at]).max(axis=0)):
+        if np.abs(values[:, at]).max() <= MAX_RANGE_RATIO * np.median(np.abs(values[:, at]).max(axis=0)):
             mean[at], deviation[at] = values[:, at].mean(dtype=np.float64), values[:, at].std(dtype=np.float64)
     deviation[deviation < 1e-12 * np.maximum(1, np.abs(mean))] = 1
     if examples.table is not None:
@@ -138,7 +138,7 @@ def with_classes(parts: Sequence[Examples], classes: Sequence[str] | None = None
             f"there are {len(class_names):,} classes; the maximum is {MAX_CLASSES:,}",
             hint="choose a label column with few values, or a tokenizer with a smaller vocabulary",
         )
-    return [replace(part, classes=bounded(tuple(class_names))) for part in parts]
+    return [replace(part, classes=check_name_lengths(tuple(class_names))) for part in parts]
 
 
 def write_examples(

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-_SYSTEM = {
+_SYSTEM_NAMES = {
     *("__macosx", "@eadir", "@recycle", "#recycle", "$recycle.bin", "system volume information", "lost+found"),
     *("thumbs.db", "ehthumbs.db", "desktop.ini", "icon\r"),
 }
@@ -23,7 +23,7 @@ class ListedPath(NamedTuple):
 
 def is_hidden(name: str) -> bool:
     """Return whether a file or folder name begins with a dot, or is one that an operating system adds."""
-    return name.startswith(".") or name.lower() in _SYSTEM
+    return name.startswith(".") or name.lower() in _SYSTEM_NAMES
 
 
 def files_below(

@@ -16,12 +16,12 @@ from PIL import Image
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import MAX_SIDE, Resizing
 
-PLAIN = "ViTImageProcessor"
+PLAIN_PROCESSOR = "ViTImageProcessor"
 """Processor that resizes, crops and normalises images without special rules."""
-TIMM = "TimmWrapperImageProcessor"
+TIMM_PROCESSOR = "TimmWrapperImageProcessor"
 """Processor of models from the library timm, which have its settings in their `config.json`."""
 FILE_NAME = "preprocessor_config.json"
-EXAMPLE = f'{{"image_processor_type": "{PLAIN}", "size": {{"height": 64, "width": 64}}}}'
+EXAMPLE_FILE = f'{{"image_processor_type": "{PLAIN_PROCESSOR}", "size": {{"height": 64, "width": 64}}}}'
 """Content of a `preprocessor_config.json` for a model of images with 64 x 64 pixels."""
 
 Settings = Mapping[str, Any]
@@ -34,34 +34,34 @@ _CLIP = {
     "image_mean": (0.48145466, 0.4578275, 0.40821073),
     "image_std": (0.26862954, 0.26130258, 0.27577711),
 }
-_CROPPED = {"do_center_crop": True, "default_to_square": False}
-_COMMON = {
+_CROP = {"do_center_crop": True, "default_to_square": False}
+_BASE_SETTINGS = {
     "do_resize": True, "do_rescale": True, "do_normalize": True, "rescale_factor": 1 / 255, "resample": 2,
     "size": 224, "crop_size": 224, "image_mean": _HALF, "image_std": _HALF, "default_to_square": True,
 }  # fmt: skip
 _DEFAULTS: Mapping[str, Settings] = {
-    PLAIN: {},
+    PLAIN_PROCESSOR: {},
     "BeitImageProcessor": {"resample": 3},
-    "BitImageProcessor": {"resample": 3, **_CROPPED, **_CLIP},
-    "CLIPImageProcessor": {"resample": 3, **_CROPPED, **_CLIP},
+    "BitImageProcessor": {"resample": 3, **_CROP, **_CLIP},
+    "CLIPImageProcessor": {"resample": 3, **_CROP, **_CLIP},
     "ConvNextImageProcessor": {"resample": 3, "size": 384, "crop_pct": 224 / 256, "default_to_square": False},
     "DeiTImageProcessor": {"resample": 3, "size": 256, "do_center_crop": True},
     "EfficientNetImageProcessor": {"resample": 3, "size": 346, "crop_size": 289, "include_top": True},
-    "LevitImageProcessor": {"resample": 3, **_CROPPED, **_IMAGENET},
-    "MobileNetV1ImageProcessor": {"size": 256, **_CROPPED},
-    "MobileNetV2ImageProcessor": {"size": 256, **_CROPPED},
-    "MobileViTImageProcessor": {"resample": 3, "crop_size": 256, "do_flip_channel_order": True, **_CROPPED},
+    "LevitImageProcessor": {"resample": 3, **_CROP, **_IMAGENET},
+    "MobileNetV1ImageProcessor": {"size": 256, **_CROP},
+    "MobileNetV2ImageProcessor": {"size": 256, **_CROP},
+    "MobileViTImageProcessor": {"resample": 3, "crop_size": 256, "do_flip_channel_order": True, **_CROP},
     "PPLCNetImageProcessor": {
         "resize_short": 256, "size_divisor": 1, "do_center_crop": True,
         "image_mean": (0.406, 0.456, 0.485), "image_std": (0.225, 0.224, 0.229),
     },
-    "PoolFormerImageProcessor": {"resample": 3, "crop_pct": 0.9, **_CROPPED, **_IMAGENET},
+    "PoolFormerImageProcessor": {"resample": 3, "crop_pct": 0.9, **_CROP, **_IMAGENET},
     "PvtImageProcessor": {"resample": 3, **_IMAGENET},
     "SegformerImageProcessor": {"size": 512, **_IMAGENET},
     "SiglipImageProcessor": {"resample": 3, "size": {"height": 224, "width": 224}, "default_to_square": False},
-    TIMM: {},
+    TIMM_PROCESSOR: {},
 }  # fmt: skip
-"""Settings that the classes of transformers use if a file does not have them, where they differ from `_COMMON`.
+"""Settings that the classes of transformers use if a file does not have them, where they differ from `_BASE_SETTINGS`.
 
 Other classes are rejected. They make images of varying shapes, or something else than images.
 """
@@ -97,7 +97,7 @@ _MODEL_TYPES = MappingProxyType(
 )
 """Processors of the image classifiers in transformers by model type, for files that do not name their processor.
 
-Other types have the processor `PLAIN`.
+Other types have the processor `PLAIN_PROCESSOR`.
 """
 _TIMM_FILTERS = {"nearest": 0, "lanczos": 1, "bilinear": 2, "bicubic": 3, "box": 4, "hamming": 5}
 """Numbers of Pillow's resampling filters by their names in timm."""
@@ -145,15 +145,15 @@ def steps_of(
     """
     name = _class_name(settings, model_type)
     if name not in _DEFAULTS:
-        raise _unsupported(name, "makes something else than images of one size")
-    if name == TIMM:
+        raise _unsupported_error(name, "makes something else than images of one size")
+    if name == TIMM_PROCESSOR:
         return _timm_steps(settings, channels)
     given = {key: value for key, value in settings.items() if value is not None}
     if name == "ConvNextImageProcessor" and "shortest_edge" not in _size(given.get("size", 384), square=False):
         # This class does not accept a height and width. Earlier versions of fedbus exported such settings, and meant
         # the processor without special rules.
-        name, given = PLAIN, {"resample": 3, **given}
-    defaults = {**_COMMON, **_DEFAULTS[name]}
+        name, given = PLAIN_PROCESSOR, {"resample": 3, **given}
+    defaults = {**_BASE_SETTINGS, **_DEFAULTS[name]}
     if model_size is not None and "size" in given and "crop_size" not in given:
         defaults["crop_size"] = model_size
     merged = {**defaults, **given}
@@ -170,7 +170,7 @@ def _class_name(settings: Settings, model_type: str) -> str:
     name = settings.get("image_processor_type") or settings.get("feature_extractor_type")
     if not isinstance(name, str):
         timm = "pretrained_cfg" in settings and "architecture" in settings
-        return TIMM if timm else _MODEL_TYPES.get(model_type, PLAIN)
+        return TIMM_PROCESSOR if timm else _MODEL_TYPES.get(model_type, PLAIN_PROCESSOR)
     return name.replace("FeatureExtractor", "ImageProcessor").removesuffix("Fast").removesuffix("Pil")
 
 
@@ -185,7 +185,7 @@ def _plain_resizing(name: str, settings: Settings) -> tuple[Sides | None, Resizi
     if size.keys() == {"shortest_edge"}:
         if crop is None:
             fix = f'write "do_center_crop": true and a "crop_size" into {FILE_NAME}'
-            raise _unsupported(name, "makes images of varying shapes", fix)
+            raise _unsupported_error(name, "makes images of varying shapes", fix)
         return crop, Resizing(resample, _pixels(size["shortest_edge"], "size"))
     whole = _sides(size, "size")
     return crop or whole, Resizing(resample, whole=None if crop in (None, whole) else whole)
@@ -220,7 +220,7 @@ def _poolformer_resizing(name: str, settings: Settings) -> tuple[Sides | None, R
 def _pplcnet_resizing(name: str, settings: Settings) -> tuple[Sides | None, Resizing]:
     """Resize the shorter side to `resize_short`, and round the longer one."""
     if settings["size_divisor"] != 1:
-        raise _unsupported(name, "rounds sizes here", f'write "size_divisor": 1 into {FILE_NAME}')
+        raise _unsupported_error(name, "rounds sizes here", f'write "size_divisor": 1 into {FILE_NAME}')
     edge = {"size": {"shortest_edge": settings["resize_short"]}}
     size, resizing = _plain_resizing(name, {**settings, **edge})
     return size, Resizing(resizing.resample, resizing.shortest_edge, rounded="edge")
@@ -240,13 +240,13 @@ def _timm_steps(settings: Settings, channels: int) -> ImageSteps:
     given = {key: value for key, value in chosen.items() if value} if isinstance(chosen, Mapping) else {}
     sides = given.get("input_size", (3, 224, 224))
     if not isinstance(sides, list | tuple) or len(sides) != 3:
-        raise _invalid("input_size", sides)
+        raise _invalid_error("input_size", sides)
     height, width = size = _pixels(sides[1], "input_size"), _pixels(sides[2], "input_size")
     resample = _TIMM_FILTERS.get(given.get("interpolation", "bicubic"))
     share, mode = given.get("crop_pct", 0.875), given.get("crop_mode", "center")
     if resample is None or mode not in ("center", "squash") or (mode == "center" and height != width):
         fix = 'write "crop_mode": "squash" and "interpolation": "bicubic" into config.json'
-        raise _unsupported(TIMM, "adds borders or uses an unknown filter here", fix)
+        raise _unsupported_error(TIMM_PROCESSOR, "adds borders or uses an unknown filter here", fix)
     whole = _enlarged(height, share), _enlarged(width, share)
     rounded: Literal["crop"] = "crop"
     resizing = (
@@ -256,7 +256,7 @@ def _timm_steps(settings: Settings, channels: int) -> ImageSteps:
     )
     mean = _per_channel(given.get("mean", _IMAGENET["image_mean"]), channels)
     std = _per_channel(given.get("std", _IMAGENET["image_std"]), channels, _MIN_STD)
-    return ImageSteps(TIMM, size, resizing, mean, std)
+    return ImageSteps(TIMM_PROCESSOR, size, resizing, mean, std)
 
 
 def _statistics(name: str, settings: Settings, channels: int) -> tuple[tuple[float, ...], tuple[float, ...]]:
@@ -266,7 +266,7 @@ def _statistics(name: str, settings: Settings, channels: int) -> tuple[tuple[flo
     std = _per_channel(settings["image_std"] if normalises else 1.0, channels, _MIN_STD)
     factor = settings["rescale_factor"] if settings["do_rescale"] else 1.0
     if not isinstance(factor, int | float) or not 0 < factor < float("inf"):
-        raise _invalid("rescale_factor", factor)
+        raise _invalid_error("rescale_factor", factor)
     if name == "EfficientNetImageProcessor":
         if settings["do_rescale"] and settings.get("rescale_offset"):
             mean = tuple(value + 1 for value in mean)
@@ -304,35 +304,35 @@ def _size(value: object, *, square: bool) -> dict[str, Any]:
 
 def _sides(size: Mapping[str, Any], setting: str) -> Sides:
     if size.keys() != {"height", "width"}:
-        raise _invalid(setting, dict(size))
+        raise _invalid_error(setting, dict(size))
     return _pixels(size["height"], setting), _pixels(size["width"], setting)
 
 
 def _pixels(value: object, setting: str) -> int:
     if not isinstance(value, int) or not 1 <= value <= 2 * MAX_SIDE:
-        raise _invalid(setting, value)
+        raise _invalid_error(setting, value)
     return value
 
 
 def _enlarged(length: int, share: object) -> int:
     """Return the length of which `length` is this share."""
     if not isinstance(share, int | float) or not 0.1 <= share <= 1:
-        raise _invalid("crop_pct", share)
+        raise _invalid_error("crop_pct", share)
     return int(length / share)
 
 
 def _filter(value: object) -> int:
     if not isinstance(value, int) or value not in {member.value for member in Image.Resampling}:
-        raise _invalid("resample", value)
+        raise _invalid_error("resample", value)
     return value
 
 
-def _invalid(setting: str, value: object) -> PreparationError:
+def _invalid_error(setting: str, value: object) -> PreparationError:
     return PreparationError(
-        f"the image processor has an invalid {setting}: {value!r}", hint=f"correct {FILE_NAME}, such as {EXAMPLE}"
+        f"the image processor has an invalid {setting}: {value!r}", hint=f"correct {FILE_NAME}, such as {EXAMPLE_FILE}"
     )
 
 
-def _unsupported(name: str, problem: str, fix: str = "") -> PreparationError:
-    other = f"if the model takes images of one size, write {EXAMPLE} with their size into {FILE_NAME}"
+def _unsupported_error(name: str, problem: str, fix: str = "") -> PreparationError:
+    other = f"if the model takes images of one size, write {EXAMPLE_FILE} with their size into {FILE_NAME}"
     return PreparationError(f"fedbus cannot prepare images like {name}, which {problem}", hint=fix or other)

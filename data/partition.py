@@ -20,27 +20,27 @@ from numpy.typing import NDArray
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PartitionError
-from fedbus.data.partition_sizes import SIZES, check_enough, check_mean, sizes_of
+from fedbus.data.partition_sizes import SIZES_HELP, check_enough, check_mean, sizes_of
 from fedbus.data.wording import some_of
 
 Partition = list[list[int]]
 """Indices of each user's examples."""
 SCHEMES = "iid, dirichlet:ALPHA, by-user or another scheme (see docs/data.md)"
 """Help text for options that take a scheme."""
-MAX_MOVED = 0.1
+MAX_MOVED_SHARE = 0.1
 """Maximum share of the examples that ``dirichlet_split`` may move to keep users within `MAX_IMAGES_PER_USER`."""
-_LABEL_ALL = "use in-order or iid, or label the examples first"
+_LABELS_HINT = "use in-order or iid, or label the examples first"
 _ALL_SCHEMES = (
     "in-order, iid, dirichlet:ALPHA, hsu:ALPHA, pathological:CLASSES, shards:COUNT, dirichlet-split:ALPHA, "
     "niid-dirichlet:ALPHA, label-quantity:CLASSES, by-user, by-user:OWNERS or by-folder; the first six can have "
-    f"unequal sizes, such as iid+power-law:1.5: {SIZES}"
+    f"unequal sizes, such as iid+power-law:1.5: {SIZES_HELP}"
 )
-_BY_CLASS = (
+_CLASS_SCHEMES = (
     *("dirichlet", "hsu", "pathological", "shards"),
     *("dirichlet-split", "niid-dirichlet", "label-quantity"),
 )
 """Schemes that need a label for every example."""
-_OWN_SIZES = ("dirichlet-split", "niid-dirichlet", "label-quantity", "by-user", "by-folder")
+_SIZING_SCHEMES = ("dirichlet-split", "niid-dirichlet", "label-quantity", "by-user", "by-folder")
 """Schemes that determine how many examples each user gets."""
 NIID_MINIMUM = 10
 """Smallest number of examples of a user in ``niid_dirichlet``, as in NIID-Bench."""
@@ -63,16 +63,16 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
     mix, plus, unequal = scheme.partition("+")
     name, _, argument = mix.partition(":")
     count, labels = len(dataset), dataset.labels
-    if name in _BY_CLASS and (missing := dataset.without_label()):
+    if name in _CLASS_SCHEMES and (missing := dataset.without_label()):
         raise PartitionError(
             f"a partition by class needs a label for every example; these have none: {some_of(missing)}",
-            hint=_LABEL_ALL,
+            hint=_LABELS_HINT,
         )
     try:
-        if plus and name in _OWN_SIZES:
+        if plus and name in _SIZING_SCHEMES:
             raise PartitionError(f"{mix} determines the sizes itself, so +{unequal} is not allowed")
         if plus and not unequal:
-            raise PartitionError(f"{scheme!r} has no sizes after the plus", hint=f"use {SIZES}")
+            raise PartitionError(f"{scheme!r} has no sizes after the plus", hint=f"use {SIZES_HELP}")
         check_enough(count, users, per_user, own_sizes=name.startswith("by-"))
         sizes = sizes_of(users, per_user, unequal)
         match name, argument:
@@ -147,20 +147,20 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
     `users * per_user` examples are drawn in total.
 
     A user without examples gets one from the user with most. Examples beyond `MAX_IMAGES_PER_USER` go to the users with
-    fewest. Raises PartitionError if these would be more than `MAX_MOVED` of all, because the users would then be much
-    more similar than the method intends.
+    fewest. Raises PartitionError if these would be more than `MAX_MOVED_SHARE` of all, because the users would then
+    be much more similar than the method intends.
     """
     _check_alpha(alpha)
     check_mean(per_user)
     generator = np.random.default_rng(seed)
-    members = _members(labels, users * per_user, generator)
+    members = _draw_members(labels, users * per_user, generator)
     ends = [np.cumsum(generator.dirichlet(np.full(users, max(alpha, 1e-6)))) * len(own) for own in members]
     partition, drawn = (
-        _dealt(members, [np.rint(own[:-1]).astype(np.int64) for own in ends], users),
+        _deal_classes(members, [np.rint(own[:-1]).astype(np.int64) for own in ends], users),
         sum(map(len, members)),
     )
     excess = sum(max(0, len(owned) - MAX_IMAGES_PER_USER) for owned in partition)
-    if excess > MAX_MOVED * drawn:
+    if excess > MAX_MOVED_SHARE * drawn:
         raise PartitionError(
             f"{excess} of {drawn} examples exceed the maximum of {MAX_IMAGES_PER_USER} per user",
             hint="use fewer examples per user, or more users",
@@ -261,7 +261,7 @@ def niid_dirichlet(labels: NDArray[np.int64], users: int, per_user: int, *, alph
             hint=f"--examples {NIID_MINIMUM} or more, or dirichlet-split:{alpha:g}",
         )
     generator = np.random.default_rng(seed)
-    members = _members(labels, users * per_user, generator)
+    members = _draw_members(labels, users * per_user, generator)
     for _ in range(_MAX_DRAWS):
         ends = _balanced_ends(members, users, per_user, alpha, generator)
         counts = np.diff(ends, axis=1, prepend=0).sum(axis=0)
@@ -273,7 +273,7 @@ def niid_dirichlet(labels: NDArray[np.int64], users: int, per_user: int, *, alph
             hint="use a larger alpha, more examples per user or fewer users",
         )
     _check_largest(int(counts.max()))
-    return _dealt(members, [own[:-1] for own in ends], users)
+    return _deal_classes(members, [own[:-1] for own in ends], users)
 
 
 def label_quantity(labels: NDArray[np.int64], users: int, per_user: int, *, classes: int, seed: int) -> Partition:
@@ -287,7 +287,7 @@ def label_quantity(labels: NDArray[np.int64], users: int, per_user: int, *, clas
     """
     check_mean(per_user)
     generator = np.random.default_rng(seed)
-    members = _members(labels, users * per_user, generator)
+    members = _draw_members(labels, users * per_user, generator)
     if not 1 <= classes <= len(members):
         raise PartitionError(f"users cannot have {classes} of {len(members)} classes")
     owners: list[list[int]] = [[] for _ in members]
@@ -363,7 +363,7 @@ def class_counts(partition: Partition, labels: NDArray[np.int64], classes: int) 
 def _shuffled_pools(labels: NDArray[np.int64], generator: np.random.Generator) -> list[list[int]]:
     """Return the shuffled indices of each class's examples. Classes without examples are left out."""
     if len(labels) == 0 or labels.min() < 0:
-        raise PartitionError("a partition by class needs a label for every example", hint=_LABEL_ALL)
+        raise PartitionError("a partition by class needs a label for every example", hint=_LABELS_HINT)
     pools = [generator.permutation(np.flatnonzero(labels == label)).tolist() for label in range(int(labels.max()) + 1)]
     return [pool for pool in pools if pool]
 
@@ -394,7 +394,7 @@ def _check_alpha(alpha: float) -> None:
         raise PartitionError(f"alpha must be greater than 0, not {alpha}")
 
 
-def _members(labels: NDArray[np.int64], count: int, generator: np.random.Generator) -> list[NDArray[np.int64]]:
+def _draw_members(labels: NDArray[np.int64], count: int, generator: np.random.Generator) -> list[NDArray[np.int64]]:
     """Draw `count` examples, and return the indices of each class in random order."""
     drawn = generator.permutation(len(labels))[:count]
     return [drawn[labels[drawn] == label] for label in np.unique(labels[drawn])]
@@ -417,7 +417,7 @@ def _balanced_ends(
     return ends
 
 
-def _dealt(members: list[NDArray[np.int64]], ends: list[NDArray[np.int64]], users: int) -> Partition:
+def _deal_classes(members: list[NDArray[np.int64]], ends: list[NDArray[np.int64]], users: int) -> Partition:
     """Cut the examples of each class at the given ends, and return the examples of each user."""
     partition: Partition = [[] for _ in range(users)]
     for indices, own in zip(members, ends, strict=True):

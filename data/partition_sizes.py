@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.errors import PartitionError
 
-SIZES = "linear, square, exponential or power-law:EXPONENT"
+SIZES_HELP = "linear, square, exponential or power-law:EXPONENT"
 
 
 def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
@@ -44,7 +44,7 @@ def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
                 raise PartitionError(f"the exponent of power-law must be above 0 and at most 10, not {argument}")
             weights = number**-exponent
         case _:
-            raise PartitionError(f"unknown sizes {sizes!r}", hint=f"use {SIZES}")
+            raise PartitionError(f"unknown sizes {sizes!r}", hint=f"use {SIZES_HELP}")
     return [int(size) for size in _within_bounds(weights, users * mean)]
 
 
@@ -65,11 +65,11 @@ def check_enough(count: int, users: int, per_user: int, *, own_sizes: bool = Fal
     if not own_sizes and users * per_user > count:
         raise PartitionError(
             f"{users} users with {per_user} examples each need {users * per_user}, the dataset has {count}",
-            hint=_what_fits(count, users, per_user),
+            hint=_fitting_hint(count, users, per_user),
         )
 
 
-def _what_fits(count: int, users: int, per_user: int) -> str:
+def _fitting_hint(count: int, users: int, per_user: int) -> str:
     """Return a hint with the largest value of ``--examples`` or ``--users`` for which `count` examples are enough."""
     largest = {"--examples": count // users, "--users": count // per_user}
     fitting = [f"{option} {value}" for option, value in largest.items() if value]

@@ -22,9 +22,9 @@ from fedbus.data.tokens import open_tokenizer
 
 _TOKENS, _STRIDE = 64, 16
 """Length of a window of text, and the distance between the beginnings of two windows, in bytes."""
-MIN_TEXT = 2_000
+MIN_TEXT_LENGTH = 2_000
 """Minimum characters of a module's docstrings for the module to become a user."""
-_DOCUMENTED = ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
+_DOCUMENTED_NODES = ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 
 
 @dataclass(frozen=True)
@@ -98,15 +98,15 @@ SAMPLES = {VECTORS: fashion_vectors, "text": python_text}
 def _docstrings(library: Path) -> Texts:
     """Return the docstrings of the standard library by module. Of packages, only read `__init__.py`.
 
-    Modules with fewer than `MIN_TEXT` characters of docstrings are left out.
+    Modules with fewer than `MIN_TEXT_LENGTH` characters of docstrings are left out.
     """
     texts = {}
     for name in sorted(sys.stdlib_module_names):
         file = next((file for file in (library / f"{name}.py", library / name / "__init__.py") if file.is_file()), None)
         if file is None:
             continue
-        nodes = (node for node in ast.walk(ast.parse(file.read_bytes())) if isinstance(node, _DOCUMENTED))
+        nodes = (node for node in ast.walk(ast.parse(file.read_bytes())) if isinstance(node, _DOCUMENTED_NODES))
         text = "\n\n".join(filter(None, map(ast.get_docstring, nodes)))
-        if len(text) >= MIN_TEXT:
+        if len(text) >= MIN_TEXT_LENGTH:
             texts[name] = text
     return texts

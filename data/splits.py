@@ -20,13 +20,13 @@ MIN_USERS = 5
 """Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
 BY_CHANCE = 2
 """Largest number of examples of a class that a split may hold out completely, so that no user has any."""
-RARE = 0.2
-"""A class is rare if it has less than this fraction of the examples of the most frequent class."""
-_DRAWS = 20
+SMALL_CLASS_SHARE = 0.2
+"""A class is small if it has less than this fraction of the examples of the most frequent class."""
+_MAX_DRAWS = 20
 """Most random choices of users that are tried. The first one that has all classes and the right size is taken."""
-_NEAR = 0.2
+_SIZE_TOLERANCE = 0.2
 """Largest relative difference between the wanted and the actual number of held-out examples that counts as right."""
-_TOO_GOOD = "so the evaluation can be much better than it would be for new users"
+_LEAK_WARNING = "so the evaluation can be much better than it would be for new users"
 
 Owner = str | int
 """The name of a user, or the index of an example without a user."""
@@ -67,9 +67,9 @@ class Splitter:
             return [at for at in order if owners[at] not in held], [at for at in order if owners[at] in held]
         drawn = min(max(round(len(order) * self.share), 1), len(order) - 1)
         training, held_out = order[drawn:], order[:drawn]
-        _keep_rare_in_proportion(held_out, training, labels)
-        _complete(training, held_out, labels)
-        _complete(held_out, training, labels)
+        _keep_small_classes_in_proportion(held_out, training, labels)
+        _add_missing_classes(training, held_out, labels)
+        _add_missing_classes(held_out, training, labels)
         return training, held_out
 
     def held_out_users(self, counts: Mapping[Owner, Counts]) -> set[Owner]:
@@ -85,7 +85,7 @@ class Splitter:
                 f"--split by-user needs at least two users, and the data name {users or 'none'}",
                 hint="name the column with the users: --user COLUMN; or give each user a file or a folder",
             )
-        both = f"the same users are in both parts, {_TOO_GOOD}"
+        both = f"the same users are in both parts, {_LEAK_WARNING}"
         if self.split == "within-users":
             self.note(f"{both}; --split by-user holds out whole users")
         elif self.split is None and users < MIN_USERS:
@@ -119,7 +119,7 @@ def note_common_users(training: Iterable[str | None], held_out: Iterable[str | N
     if common := sorted(evaluated.intersection(training)):
         note(
             f"the same users are in both parts ({len(common):,} of {len(evaluated):,} held-out users: "
-            f"{some_of(common)}), {_TOO_GOOD}; to hold out whole users, prepare all examples as one source with "
+            f"{some_of(common)}), {_LEAK_WARNING}; to hold out whole users, prepare all examples as one source with "
             "--held-out 0.2 --split by-user"
         )
 
@@ -130,15 +130,15 @@ def owners_of(users: Iterable[str | None]) -> list[Owner]:
 
 
 def counts_of(owners: Iterable[Owner], labels: Iterable[str | None]) -> dict[Owner, Counts]:
-    """Count the examples of each owner by class. A few classes that are too rare to be in both parts count as None."""
+    """Count the examples of each owner by class. A few classes that are too small to be in both parts count as None."""
     labels = list(labels)
     totals = Counter(labels)
-    rare = {label for label, count in totals.items() if count <= BY_CHANCE}
-    if 2 * sum(totals[label] for label in rare) > len(labels):
-        rare = set()
+    tiny = {label for label, count in totals.items() if count <= BY_CHANCE}
+    if 2 * sum(totals[label] for label in tiny) > len(labels):
+        tiny = set()
     counts: defaultdict[Owner, Counts] = defaultdict(Counter)
     for owner, label in zip(owners, labels, strict=True):
-        counts[owner][None if label in rare else label] += 1
+        counts[owner][None if label in tiny else label] += 1
     return dict(counts)
 
 
@@ -169,16 +169,16 @@ def folds_of(counts: Mapping[Owner, Counts], folds: int, seed: int) -> list[set[
     return groups
 
 
-def _keep_rare_in_proportion(held_out: list[int], training: list[int], labels: Sequence[str | None]) -> None:
-    """Swap examples until each rare class has its share of the held-out part, to within one example.
+def _keep_small_classes_in_proportion(held_out: list[int], training: list[int], labels: Sequence[str | None]) -> None:
+    """Swap examples until each small class has its share of the held-out part, to within one example.
 
     By chance alone, a fifth of 50 examples would be anything from 5 to 15.
     """
     totals, share = Counter(labels), len(held_out) / len(labels)
-    limit = RARE * max(totals.values())
-    rare = [label for label, count in totals.items() if label is not None and BY_CHANCE < count < limit]
+    limit = SMALL_CLASS_SHARE * max(totals.values())
+    small = [label for label, count in totals.items() if label is not None and BY_CHANCE < count < limit]
     found = Counter(labels[at] for at in held_out)
-    surplus = {label: int(found[label] - share * totals[label]) for label in rare}
+    surplus = {label: int(found[label] - share * totals[label]) for label in small}
     for part, other, sign in ((held_out, training, 1), (training, held_out, -1)):
         frequent = (place for place, at in enumerate(other) if totals[labels[at]] >= limit)
         for place, at in enumerate(part):
@@ -188,10 +188,10 @@ def _keep_rare_in_proportion(held_out: list[int], training: list[int], labels: S
                 surplus[label] -= sign
 
 
-def _complete(part: list[int], other: list[int], labels: Sequence[str | None]) -> None:
+def _add_missing_classes(part: list[int], other: list[int], labels: Sequence[str | None]) -> None:
     """Swap examples with the other part, so that `part` has one of each class that it lacks by chance.
 
-    A class stays missing if its share of the part is less than half an example. Many rare classes would otherwise
+    A class stays missing if its share of the part is less than half an example. Many small classes would otherwise
     displace the frequent ones.
     """
     totals, share = Counter(labels), len(part) / len(labels)
@@ -214,11 +214,11 @@ def _choose(counts: Mapping[Owner, Counts], share: float, seed: int) -> set[Owne
     """Return random owners who have about `share` of each class, or none if each has a class alone."""
     totals, generator = total_of(counts.values()), np.random.default_rng(seed)
     draws: list[tuple[int, float, set[Owner]]] = []
-    for _ in range(_DRAWS):
+    for _ in range(_MAX_DRAWS):
         held, found = _draw(_shuffled(counts, generator), counts, totals, share)
         missing = len(totals.keys() - found.keys() - {None})
         distance = abs(found.total() / (share * totals.total()) - 1)
-        if not held or (not missing and distance <= _NEAR):
+        if not held or (not missing and distance <= _SIZE_TOLERANCE):
             return held
         draws.append((missing, distance, held))
     return min(draws, key=lambda draw: draw[:2])[2]

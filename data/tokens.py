@@ -25,9 +25,9 @@ TOKENIZER_NAME = "tokenizer.json"
 """File name of tokenizers on the Hugging Face hub."""
 _HUB_NAME = re.compile(r"[\w.-]+/[\w.-]+")
 """Matches the name of a model on the hub, such as `sentence-transformers/all-MiniLM-L6-v2`."""
-_REASON = 200
+_REASON_LENGTH = 200
 """Maximum characters of the library's reason in a message."""
-_BATCH = 1_000
+_BATCH_TEXTS = 1_000
 """Number of texts that are encoded at a time. The library uses all CPU cores for them."""
 MAX_TOKENS = 128
 """Largest default length of a text, in tokens.
@@ -37,11 +37,11 @@ of a message. A word has about 1.3 tokens in common vocabularies.
 """
 MAX_BYTES = 512
 """Largest default length of a text whose tokens are bytes. This is about as much text as `MAX_TOKENS`."""
-_ENTIRE = 0.95
+_UNCUT_SHARE = 0.95
 """Share of the texts that the default length does not cut."""
-_STEP = 16
+_LENGTH_STEP = 16
 """Default lengths are multiples of this number of tokens, so that similar tables get the same length."""
-_MEASURED = 1_000
+_MEASURED_TEXTS = 1_000
 """Number of texts whose length is measured."""
 VOCABULARIES = ("vocab.txt", "vocab.json")
 """Names of the files with the tokens of such a model. Without one, transformers makes a tokenizer that has no words."""
@@ -80,14 +80,14 @@ def open_tokenizer(source: Path | None = None) -> Tokenizer:
         if is_on_hub:
             file = _download_tokenizer(source.as_posix())
         elif not file.exists() and any((source / name).is_file() for name in VOCABULARIES):
-            file = converted_tokenizer(str(source))
+            file = convert_tokenizer(str(source))
         loaded = tokenizers.Tokenizer.from_str(read_text(file))
     except SourceMissingError:
         raise
     except Exception as error:
         # The library raises plain `Exception` for malformed files.
         raise TextError(
-            f"cannot read the tokenizer {source}: {' '.join(str(error).split())[:_REASON]}",
+            f"cannot read the tokenizer {source}: {' '.join(str(error).split())[:_REASON_LENGTH]}",
             hint=f"use a {TOKENIZER_NAME}, or the name of a model on the Hugging Face hub",
         ) from error
     # Files often contain the length for which a model was trained. It must not cut the texts that windows are made of.
@@ -122,8 +122,8 @@ def _encode_texts(tokenizer: Any, texts: Sequence[str], length: int) -> NDArray[
     tokenizer.enable_truncation(length)
     try:
         # Encodings need much more memory than their ids.
-        for start in range(0, len(texts), _BATCH):
-            encodings = tokenizer.encode_batch_fast(texts[start : start + _BATCH])
+        for start in range(0, len(texts), _BATCH_TEXTS):
+            encodings = tokenizer.encode_batch_fast(texts[start : start + _BATCH_TEXTS])
             for row, encoding in zip(values[start:], encodings, strict=False):
                 row[: len(encoding.ids)] = encoding.ids
     finally:
@@ -134,14 +134,14 @@ def _encode_texts(tokenizer: Any, texts: Sequence[str], length: int) -> NDArray[
 def usual_length(texts: Sequence[str | None], tokenizer: Tokenizer) -> int:
     """Return a length in tokens that cuts few of the texts, and is at most `MAX_TOKENS` or `MAX_BYTES`."""
     longest = MAX_BYTES if tokenizer.classes == BYTES else MAX_TOKENS
-    measured = [text for text in texts if text][:: max(1, len(texts) // _MEASURED)]
+    measured = [text for text in texts if text][:: max(1, len(texts) // _MEASURED_TEXTS)]
     if not measured:
-        return _STEP
+        return _LENGTH_STEP
     lengths = (tokenizer.encode_texts(measured, longest) != PADDING).sum(axis=1)
-    return min(longest, _STEP * int(np.ceil(np.quantile(lengths, _ENTIRE) / _STEP)))
+    return min(longest, _LENGTH_STEP * int(np.ceil(np.quantile(lengths, _UNCUT_SHARE) / _LENGTH_STEP)))
 
 
-def converted_tokenizer(source: str) -> Path:
+def convert_tokenizer(source: str) -> Path:
     """Convert the tokenizer of a folder or a model on the hub, and return a file that exists until this process ends.
 
     Raises SourceMissingError without the library transformers, whose own exceptions pass through.
@@ -166,4 +166,4 @@ def _download_tokenizer(name: str) -> Path:
     except EntryNotFoundError:
         if not any(file_exists(name, vocabulary) for vocabulary in VOCABULARIES):
             raise
-    return converted_tokenizer(name)
+    return convert_tokenizer(name)

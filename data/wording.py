@@ -1,4 +1,4 @@
-"""Report to people: notes and progress, and the wording of names, cells, counts and sizes in messages."""
+"""Format names, cells, counts and sizes for the notes and errors that people read."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-SHOWN = 40
+SHOWN_LENGTH = 40
 """Maximum characters of a cell in a message. A cell may have a whole text."""
 _FEW_NOTES = 3
 """Largest number of notes of one kind that are not summarised."""
@@ -50,7 +50,7 @@ def first_of(names: Sequence[str], shown: int, separator: str = ", ") -> str:
     return separator.join([*names[:shown], "…"] if len(names) > shown else names)
 
 
-def short(text: str, longest: int = SHOWN) -> str:
+def short(text: str, longest: int = SHOWN_LENGTH) -> str:
     """Return the beginning of a text for a message, with at most `longest` characters."""
     return text if len(text) <= longest else f"{text[: longest - 1]}…"
 

@@ -15,10 +15,10 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedbus.artifacts.building.diagnosis import user_location
+from fedbus.artifacts.building.diagnosis import forward_error
 from fedbus.artifacts.building.folder import FILES, describe_files, path_of, staging
 from fedbus.artifacts.building.outputs import Loss, cross_entropy, prepare_loss, takes_logits
-from fedbus.artifacts.building.step.files import Parts, describe_norms, estimate_memory, split_model, write_step
+from fedbus.artifacts.building.step.files import SplitModel, describe_norms, estimate_memory, split_model, write_step
 from fedbus.artifacts.building.step.float16 import write_float16
 from fedbus.artifacts.building.step.parity_check import (
     FLOAT16_TOLERANCE,
@@ -36,7 +36,7 @@ from fedbus.artifacts.errors import EngineError, ExportError, SelfCheckError
 from fedbus.artifacts.graph_names import LABELS, LEARNING_RATE_INITIALIZER, LOGITS, LOSS, PIXELS
 from fedbus.artifacts.manifest import (
     MANIFEST_NAME,
-    MAX_NAME,
+    MAX_NAME_LENGTH,
     ORT_TRAINING,
     STEP,
     STEP_HALF,
@@ -59,7 +59,7 @@ from fedbus.artifacts.progress import Stage, repeating
 from fedbus.artifacts.quantities import standardised_levels
 
 # Packages whose versions the manifest records, because they affect the result of a build.
-_PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "onnxruntime-training-cpu")
+_RECORDED_PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "onnxruntime-training-cpu")
 # Number of random examples for the comparison with torch. The largest batch in `TorchSteps` has this size.
 _PARITY_EXAMPLES = 5
 # Number of random examples on which a float16 or int8 backbone is compared with the float32 one.
@@ -180,7 +180,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         probabilities = {"activation": model.form.activation, "loss_of_logits": takes_logits(base.loss)}
         draft = ArtifactManifest(
             version=1,
-            name=f"{base.name} {options.mode}"[:MAX_NAME],
+            name=f"{base.name} {options.mode}"[:MAX_NAME_LENGTH],
             kind=base.kind,
             mode=options.mode,
             model=spec.model_copy(update={"licence": options.licence or spec.licence}),
@@ -216,10 +216,10 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         about = {**draft.base, "weak_spots": weak_spots} if weak_spots else draft.base
         manifest = draft.model_copy(update={"build": draft.build.model_copy(update=errors), "base": about})
         if STEP_HALF in manifest.engines and "half_update_error" not in errors:
-            manifest = _without_float16(manifest, folder)
+            manifest = _remove_float16(manifest, folder)
         if step and options.reduced:
             stage(f"comparing {options.reduced} with float32")
-            exact, small = _engine(manifest, folder, STEP), _engine(manifest, folder, STEP, exact=False)
+            exact, small = _open_engine(manifest, folder, STEP), _open_engine(manifest, folder, STEP, exact=False)
             for engine in (exact, small):
                 engine.begin(initial, None)
             examples = _random_examples(spec, options.seed, _COMPARED_EXAMPLES)
@@ -229,7 +229,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     return manifest
 
 
-def _size_note(parts: Parts) -> str:
+def _size_note(parts: SplitModel) -> str:
     """Return a warning for a model whose step takes long to write, such as one with a Python loop over time steps."""
     count = sum(node.op == "call_function" for node in parts.trained.graph.nodes)
     cells = any(isinstance(module, torch.nn.RNNCellBase) for module in parts.model.modules())
@@ -273,7 +273,7 @@ def _check_against_torch(
     if STEP in manifest.engines:
         order = [tensor.name for tensor in manifest.trainable]
         steps = TorchSteps(model, order, loss, options, inputs)
-        engine = _engine(manifest, folder, STEP)
+        engine = _open_engine(manifest, folder, STEP)
         features = engine.features(inputs)
         check_first_step(engine, steps, features)
         step = check_parity(engine, steps, features)
@@ -283,7 +283,7 @@ def _check_against_torch(
         # Values of some models exceed the range of float16. Their artifacts have no files for float16.
         with suppress(SelfCheckError, EngineError):
             if STEP_HALF in manifest.engines:
-                engine = _engine(manifest, folder, STEP_HALF)
+                engine = _open_engine(manifest, folder, STEP_HALF)
                 if "half_prefix" in manifest.files:
                     features = engine.features(inputs)
                 check_first_step(engine, steps, features)
@@ -291,7 +291,7 @@ def _check_against_torch(
     return errors, weak_spots
 
 
-def _engine(manifest: ArtifactManifest, folder: Path, engine: str, *, exact: bool = True) -> StepEngine:
+def _open_engine(manifest: ArtifactManifest, folder: Path, engine: str, *, exact: bool = True) -> StepEngine:
     """Open the files of an engine. With `exact`, use the float32 backbone if its own is stored as float16 or int8."""
     files = {role.removeprefix("half_"): path_of(folder, role) for role in manifest.engines[engine]}
     if exact and "exact_prefix" in manifest.files:
@@ -300,7 +300,7 @@ def _engine(manifest: ArtifactManifest, folder: Path, engine: str, *, exact: boo
     return StepEngine(manifest, files, threads=os.cpu_count() or 1)
 
 
-def _without_float16(manifest: ArtifactManifest, folder: Path) -> ArtifactManifest:
+def _remove_float16(manifest: ArtifactManifest, folder: Path) -> ArtifactManifest:
     """Delete the files for float16 and return the manifest without them."""
     removed = [role for role in manifest.files if role.startswith("half_")]
     for role in removed:
@@ -332,7 +332,7 @@ def _optimizer_spec(options: BuildOptions) -> OptimizerFacts:
 
 def _versions() -> dict[str, str]:
     versions = {}
-    for name in _PACKAGES:
+    for name in _RECORDED_PACKAGES:
         # Only one of the two onnxruntime packages is installed.
         with suppress(PackageNotFoundError):
             versions[name] = version(name)
@@ -366,7 +366,7 @@ def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFact
     A model that estimates a quantity must return one value for each example, [n, 1] or [n].
     """
     call = f"{spec.architecture}, called with a batch of shape {list(example.shape)},"
-    outputs, returned = _forward(model, example, call)
+    outputs, returned = _run_forward(model, example, call)
     if not isinstance(outputs, torch.Tensor):
         keys = f" with the keys {', '.join(map(str, outputs))}" if isinstance(outputs, Mapping) else ""
         raise ExportError(
@@ -398,7 +398,7 @@ def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFact
         )
 
 
-def _forward(model: torch.nn.Module, example: torch.Tensor, call: str) -> tuple[object, str]:
+def _run_forward(model: torch.nn.Module, example: torch.Tensor, call: str) -> tuple[object, str]:
     """Return the model's outputs, and the name of the type that the user's module returns.
 
     `TrainableModel` selects the logits among them. Raises ExportError when the model fails.
@@ -410,10 +410,6 @@ def _forward(model: torch.nn.Module, example: torch.Tensor, call: str) -> tuple[
         with torch.no_grad():
             return model(example), types[-1]
     except Exception as error:
-        # The model may raise any exception. The exception's own message explains the failure best.
-        raise ExportError(
-            f"{call} fails{user_location(error)}: {type(error).__name__}: {error}",
-            hint="correct the model's code, or the input declared in fedbus.Model",
-        ) from error
+        raise forward_error(f"{call} fails", error) from error
     finally:
         hook.remove()

@@ -26,18 +26,18 @@ from torch.utils._pytree import tree_leaves
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.errors import FedbusError
 
-MAX_QUOTED = 200
+MAX_QUOTE_LENGTH = 200
 """Longest quotation in an error message, such as a line of code, in characters."""
-_NOT_USER_CODE = (
+_LIBRARY_FOLDERS = (
     Path(__file__).parents[2],
     *(Path(sysconfig.get_path(name)) for name in ("stdlib", "purelib", "platlib")),
 )
 """Folders whose code does not belong to the model: fedbus, the standard library and installed packages."""
 _OPERATOR = re.compile(r"OpOverload\(op='([\w.]+)'")
-_DATA_DEPENDENT = re.compile(r"data-dependent|\b_local_scalar_dense\b|aten\.item\b|DataDependent|unbacked symbol")
+_DATA_DEPENDENCE = re.compile(r"data-dependent|\b_local_scalar_dense\b|aten\.item\b|DataDependent|unbacked symbol")
 _CODE_LINE = re.compile(r'File "([^"\n]+)", line (\d+), in .*\n\s*(.+)')
 """Matches the line of model code that torch names as the cause."""
-COLOURS = re.compile(r"\x1b\[\d*m")
+COLOUR_CODES = re.compile(r"\x1b\[\d*m")
 _GRADIENT_NODE = re.compile(r"(\w+?)Backward\d*$")
 _REASONS = {
     "log": "the logarithm of 0 or of a negative number",
@@ -49,7 +49,7 @@ _REASONS = {
 }
 """Descriptions of operators whose result is not finite for some finite inputs."""
 _ADVICE = {"exp": "subtract the largest value first, as torch.softmax does"}
-_KEEP_AWAY = "keep its argument away from such values, as x.clamp(min=1e-6) does"
+_CLAMP_HINT = "keep its argument away from such values, as x.clamp(min=1e-6) does"
 
 
 def user_location(error: BaseException) -> str:
@@ -58,15 +58,21 @@ def user_location(error: BaseException) -> str:
     return _location_text(frames[-1].filename, frames[-1].lineno or 0, frames[-1].line or "") if frames else ""
 
 
+def forward_error(problem: str, error: Exception) -> ExportError:
+    """Return the error for any exception of a model's forward pass. The exception's own message explains it best."""
+    hint = "correct the model's code, or the input declared in fedbus.Model"
+    return ExportError(f"{problem}{user_location(error)}: {type(error).__name__}: {error}", hint=hint)
+
+
 def _location_text(file: str, number: int, code: str) -> str:
     """Return a code location as " in FILE, line N: `code`", to append to an error message."""
-    return f" in {Path(file).name}, line {number}: `{code.strip()[:MAX_QUOTED]}`"
+    return f" in {Path(file).name}, line {number}: `{code.strip()[:MAX_QUOTE_LENGTH]}`"
 
 
 def is_user_code(file: str) -> bool:
     """Return whether a source file belongs neither to fedbus, nor to Python or an installed package."""
     # Code without a file has a name such as <string>.
-    return not file.startswith("<") and not any(Path(file).is_relative_to(folder) for folder in _NOT_USER_CODE)
+    return not file.startswith("<") and not any(Path(file).is_relative_to(folder) for folder in _LIBRARY_FOLDERS)
 
 
 @contextmanager
@@ -144,16 +150,16 @@ def _export_error(error: Exception) -> ExportError:
             "the model packs texts of different lengths for a recurrent layer, which cannot be exported",
             hint="leave out pack_padded_sequence: fedbus pads all texts to the same length",
         )
-    if _DATA_DEPENDENT.search(message):
+    if _DATA_DEPENDENCE.search(message):
         return _data_dependence_error(message, [frame.name for frame in frames])
     if "does not require grad" in message:
         return ExportError(
             "no gradient reaches the trained parameters",
             hint="look for detach() or torch.no_grad() in the model's forward",
         )
-    first = next((line for line in COLOURS.sub("", str(error)).splitlines() if line.strip()), "")
+    first = next((line for line in COLOUR_CODES.sub("", str(error)).splitlines() if line.strip()), "")
     return ExportError(
-        f"the model cannot be exported: {type(error).__name__}: {first[:MAX_QUOTED]}",
+        f"the model cannot be exported: {type(error).__name__}: {first[:MAX_QUOTE_LENGTH]}",
         hint="its control flow may depend on computed values, or it may not accept its declared input",
     )
 
@@ -220,7 +226,7 @@ class _Recorder(TorchDispatchMode):
         results = func(*args, **(kwargs or {}))
         new = [value for value in tree_leaves(results) if isinstance(value, Tensor) and not _is_finite(value)]
         if new:
-            origin = self.origin_of(broken) or _describe(func)
+            origin = self.origin_of(broken) or _current_origin(func)
             for value in new:
                 self._origins[value.untyped_storage().data_ptr()] = origin
             # Memory that is in use cannot become that of another tensor.
@@ -237,7 +243,7 @@ def _is_finite(value: Tensor) -> bool:
     return not value.is_floating_point() or bool(value.isfinite().all())
 
 
-def _describe(operator: Any) -> Origin:
+def _current_origin(operator: Any) -> Origin:
     """Describe the operator that is running, or the one whose gradient is being computed."""
     node = torch._C._current_autograd_node()
     name = operator.overloadpacket.__name__
@@ -253,4 +259,4 @@ def _describe(operator: Any) -> Origin:
             cause = f"the gradient of {name}{' at 0' if name in ('sqrt', 'rsqrt', 'log', 'pow', 'div') else ''}"
     own = [frame for frame in frames if is_user_code(frame.filename)]
     where = _location_text(own[-1].filename, own[-1].lineno or 0, own[-1].line or "") if own else ""
-    return Origin(cause + where, _ADVICE.get(name, _KEEP_AWAY))
+    return Origin(cause + where, _ADVICE.get(name, _CLAMP_HINT))

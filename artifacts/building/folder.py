@@ -1,4 +1,4 @@
-"""Define the files of an artifact folder, and replace an earlier build by a new one.
+"""Write the files of a build into an artifact folder, so that no reader finds a mix of two builds.
 
 A *role*, such as ``predict``, is the key of a file in the manifest.
 """
@@ -49,7 +49,7 @@ FILES = {
 `prefix` is the frozen backbone. The two `exact_` files exist only when it is stored as float16 or int8. They hold it in
 float32, for the build's checks and for exports of the trained model.
 """
-_MANIFEST = r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":'
+_MANIFEST_START = r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":'
 """Matches the first lines of an artifact manifest."""
 _PROGRESS_NAME = "build.partial.json"
 """Name of a file that exists while a new build is moved into place. It lists the files of this build and the last."""
@@ -130,7 +130,7 @@ def _built_files(directory: Path) -> set[str]:
 
     Raises OutputTakenError when a file that no build wrote has the name of an artifact file.
     """
-    check_output(directory / MANIFEST_NAME, _MANIFEST)
+    check_output(directory / MANIFEST_NAME, _MANIFEST_START)
     built: set[str] = set()
     for name in (MANIFEST_NAME, _PROGRESS_NAME):
         with suppress(FileNotFoundError, ValueError):

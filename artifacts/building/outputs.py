@@ -30,9 +30,9 @@ _ACTIVATIONS = (
 )  # fmt: skip
 _VIEWS = ("View", "Squeeze", "Unsqueeze", "Select", "Reshape", "Flatten", "Alias", "Slice", "Clone", "Clamp")
 """Beginnings of the names of gradient functions after which probabilities are still probabilities."""
-_EDGE = 1e-6
+_PROBABILITY_MARGIN = 1e-6
 """Distance of a probability from 0 and 1 from which on its logit stays constant. The logit of 1 is infinite."""
-_SMALLEST = 1e-30
+_MIN_PROBABILITY = 1e-30
 """Probability below which its logarithm stays constant. The logarithm of 0 is infinite."""
 
 
@@ -66,8 +66,8 @@ class OutputForm:
             return last.argument
         # The model changes its probabilities afterwards, as the mean of an ensemble does.
         if self.activation == "softmax":
-            return outputs.clamp(min=_SMALLEST).log()
-        return outputs.clamp(_EDGE, 1 - _EDGE).logit()
+            return outputs.clamp(min=_MIN_PROBABILITY).log()
+        return outputs.clamp(_PROBABILITY_MARGIN, 1 - _PROBABILITY_MARGIN).logit()
 
     def loss(self, loss: Callable[..., Any]) -> Callable[[Tensor, Tensor], Any]:
         """Return a loss of logits and targets that passes the model's own outputs and their targets to `loss`.
@@ -172,7 +172,7 @@ def prepare_loss(loss: object, outputs: Tensor, *, smoothing: float, form: Outpu
         if form.single is not None:
             raise
         # Some losses accept only class numbers.
-        function = _of_classes(function)
+        function = _loss_of_classes(function)
         try:
             value = _call_loss(loss, function, outputs, targets)
         except ExportError:
@@ -224,7 +224,7 @@ def _to_float32(value: Tensor) -> Tensor:
         return value.float()
 
 
-def _of_classes(loss: Callable[..., Any]) -> Loss:
+def _loss_of_classes(loss: Callable[..., Any]) -> Loss:
     return lambda outputs, targets: loss(outputs, targets.argmax(-1))
 
 

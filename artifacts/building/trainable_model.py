@@ -16,12 +16,12 @@ import torch
 from fedbus.artifacts.building.outputs import OutputForm, output_form
 from fedbus.artifacts.errors import TrainModeError
 from fedbus.artifacts.graph_names import plain_name
-from fedbus.artifacts.manifest import FOLDED
+from fedbus.artifacts.manifest import FOLDED_PREFIX
 from fedbus.artifacts.options import LORA_SCALE, TrainMode
 from fedbus.data.wording import first_of
 
-_LEVELS = f"{FOLDED}levels"
-_LAST_LAYERS = ("head", "head-weight", "last", "lora")
+_LEVELS_BUFFER = f"{FOLDED_PREFIX}levels"
+_LAST_LAYER_MODES = ("head", "head-weight", "last", "lora")
 """Kinds of modes that depend on which layers a model uses last."""
 
 
@@ -51,18 +51,18 @@ class TrainableModel(torch.nn.Module):
         self._tokens = tokens
         self.wrapped = model = copy.deepcopy(model)
         _make_exportable(model)
-        used = [] if example is None or mode.kind not in _LAST_LAYERS else self._order_of_use(example)
+        used = [] if example is None or mode.kind not in _LAST_LAYER_MODES else self._order_of_use(example)
         trained = _trained_names(model, mode, used)
         if mode.kind == "lora":
-            self.wrapped = _with_lora(model, mode, seed, _unshared_head(model, used))
+            self.wrapped = _add_lora(model, mode, seed, _unshared_head(model, used))
         for name, parameter in self.plain_parameters():
             parameter.requires_grad_(name in trained or ".lora_" in name)
 
     def forward(self, inputs: torch.Tensor) -> torch.Tensor:
         """Return the outputs, such as logits float32 [n, classes]."""
         logits = self.form.logits(lambda: _logits_of(self.wrapped(inputs.long() if self._tokens else inputs)))
-        if hasattr(self, _LEVELS):
-            levels: torch.Tensor = getattr(self, _LEVELS)
+        if hasattr(self, _LEVELS_BUFFER):
+            levels: torch.Tensor = getattr(self, _LEVELS_BUFFER)
             return -(logits.reshape(-1, 1) - levels).square()
         return logits
 
@@ -71,7 +71,7 @@ class TrainableModel(torch.nn.Module):
 
         `levels` are standardised, float32 [levels].
         """
-        self.register_buffer(_LEVELS, levels)
+        self.register_buffer(_LEVELS_BUFFER, levels)
 
     def read_form(self, example: torch.Tensor, classes: int) -> None:
         """Let the model return a logit for each class, also if it ends with probabilities or with a single output.
@@ -317,7 +317,7 @@ def _last_uses(output: torch.Tensor) -> dict[int, int]:
     return last_uses
 
 
-def _with_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str]) -> torch.nn.Module:
+def _add_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str]) -> torch.nn.Module:
     """Return the model with LoRA (Hu et al. 2021, arXiv 2106.09685).
 
     The matrices are added outside the `head`, which is a set of parameter names.

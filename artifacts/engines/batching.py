@@ -30,22 +30,22 @@ from fedbus.artifacts.graphs import needed_nodes
 
 USER_INPUTS = (FEATURES, TARGETS, PARAMETERS, STATE)
 """Inputs that differ between users. The others, such as the learning rate, are the same for all users of a round."""
-_UNARY = (
+_UNARY_OPERATORS = (
     "Abs", "Cast", "Ceil", "Celu", "Clip", "Cos", "Elu", "Erf", "Exp", "Floor", "Gelu", "HardSigmoid", "HardSwish",
     "Identity", "IsInf", "IsNaN", "LeakyRelu", "Log", "Neg", "Not", "Reciprocal", "Relu", "Round", "Selu", "Sigmoid",
     "Sign", "Sin", "Softplus", "Softsign", "Sqrt", "Tanh", "ThresholdedRelu",
 )  # fmt: skip
 """Operators that work on each element of one input, and so need no change."""
-_ELEMENTWISE = (
+_BROADCAST_OPERATORS = (
     "Add", "And", "Div", "Equal", "Greater", "GreaterOrEqual", "Less", "LessOrEqual", "Max", "Min", "Mod", "Mul", "Or",
     "Pow", "Sub", "Sum", "Where", "Xor",
 )  # fmt: skip
 """Operators that combine the elements of several inputs, with broadcasting."""
-_REDUCE = ("L1", "L2", "Max", "Mean", "Min", "Prod", "Sum", "SumSquare")
+_REDUCTIONS = ("L1", "L2", "Max", "Mean", "Min", "Prod", "Sum", "SumSquare")
 
 
 @dataclass(frozen=True)
-class Step:
+class FixedStep:
     """A training step for batches of one size.
 
     Attributes:
@@ -59,7 +59,7 @@ class Step:
     sizes: tuple[int, ...]
 
 
-def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> Step:
+def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> FixedStep:
     """Return a training step for batches of this size: for any number of users, or a faster one for one user.
 
     Raises:
@@ -74,7 +74,7 @@ def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> Step:
         outputs = [LOSS, *part_names(NEW_PARAMETERS, len(sizes))]
         graph = replace(graph, nodes=tuple(needed_nodes(graph.nodes, outputs)))
     user_inputs = {name for name in graph.inputs if name.split(".")[0] in USER_INPUTS} if many else set[str]()
-    return Step(batch_users(graph, user_inputs, outputs), sizes)
+    return FixedStep(batch_users(graph, user_inputs, outputs), sizes)
 
 
 def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Collection[str]) -> onnx.ModelProto:
@@ -347,9 +347,9 @@ def _integers(call: Call, values: Sequence[int]) -> str:
 
 
 RULES: dict[str, Rule] = {
-    **dict.fromkeys(_UNARY, _unchanged),
-    **dict.fromkeys(_ELEMENTWISE, _elementwise),
-    **dict.fromkeys((f"Reduce{name}" for name in _REDUCE), _reduce),
+    **dict.fromkeys(_UNARY_OPERATORS, _unchanged),
+    **dict.fromkeys(_BROADCAST_OPERATORS, _elementwise),
+    **dict.fromkeys((f"Reduce{name}" for name in _REDUCTIONS), _reduce),
     **dict.fromkeys(("Flatten", "Reshape", "Squeeze", "Unsqueeze"), _reshape),
     **dict.fromkeys(("ArgMax", "ArgMin"), _along_axis(0)),
     **dict.fromkeys(("LogSoftmax", "Softmax"), _along_axis(-1)),

@@ -16,11 +16,7 @@ from onnx.external_data_helper import load_external_data_for_model
 
 from fedbus.artifacts.engines.batching import step_for
 from fedbus.artifacts.engines.separate_parameters import part_names
-from fedbus.artifacts.engines.sessions import (
-    OPEN_ERRORS,
-    Floats,
-    InferenceSession,
-)
+from fedbus.artifacts.engines.sessions import OPEN_ERRORS, Floats, InferenceSession
 from fedbus.artifacts.engines.static_graph import NotBatchableError
 from fedbus.artifacts.engines.step import StepEngine, beside_weights, soft_targets
 from fedbus.artifacts.errors import EngineError
@@ -40,11 +36,11 @@ from fedbus.artifacts.manifest import ArtifactManifest
 
 log = logging.getLogger(__name__)
 
-_BYTES = 1 << 25
+_CALL_BYTES = 1 << 25
 """Memory for the activations and parameters of all users in one call. More does not fit into processors' caches."""
 _MOST_WEIGHTS = 1 << 25
 """Most frozen weights that each session may copy: 128 MB as float32."""
-_ROUNDING = 1e-4
+_TOLERANCE = 1e-4
 """Largest relative difference between two updates that can come from rounding."""
 _MOST_USERS = 64
 """Most users in one call. More would hardly make a step of a tiny model faster."""
@@ -88,7 +84,7 @@ class ManyUsersEngine:
         """
         vectors = 2 + self._single.spec.state
         each = self._manifest.memory.step_per_image * batch + 4 * vectors * self._manifest.trainable_count
-        most = min(_MOST_USERS, _BYTES // each)
+        most = min(_MOST_USERS, _CALL_BYTES // each)
         return most if most > 1 and self._session(batch, many=True) else 1
 
     def begin(self, base: Floats, learning_rate: float | None, users: int) -> None:
@@ -227,7 +223,7 @@ class ManyUsersEngine:
             results.append((loss, feeds[PARAMETERS] - self._single.task_feeds()[PARAMETERS]))
         (loss, change), (padded_loss, padded_change) = results
         difference = np.linalg.norm(change - padded_change)
-        return bool(np.isclose(loss, padded_loss, 1e-5) and difference <= _ROUNDING * np.linalg.norm(change))
+        return bool(np.isclose(loss, padded_loss, 1e-5) and difference <= _TOLERANCE * np.linalg.norm(change))
 
     def _session(self, batch: int, *, many: bool) -> _Session | None:
         """Return the session for batches of this size, or None if there is none."""

@@ -1,4 +1,4 @@
-"""Open onnxruntime's sessions without importing torch, and check the arrays that engines pass to them."""
+"""Provide the base of the native engines: onnxruntime's sessions, opened without torch, with checked inputs."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ArtifactManifest
 
 # onnxruntime's training build imports torch if it is installed, which takes seconds.
-_absent = "torch" not in sys.modules
-if _absent:
+_torch_is_absent = "torch" not in sys.modules
+if _torch_is_absent:
     # None makes `import torch` fail, and onnxruntime then continues without it. Training sessions do not need torch.
     sys.modules["torch"] = None  # type: ignore[assignment]
 try:
@@ -27,7 +27,7 @@ except ImportError as error:
     # Uninstalling one of two builds deletes files of the other.
     raise EngineError(f"onnxruntime is missing or damaged: {error}", hint=repair_command()) from error
 finally:
-    if _absent:
+    if _torch_is_absent:
         del sys.modules["torch"]
 
 OPEN_ERRORS = (RuntimeError, ort.Fail, ort.InvalidGraph, ort.InvalidProtobuf, ort.NoSuchFile, ort.NotImplemented)

@@ -15,11 +15,7 @@ import onnx
 from numpy.typing import NDArray
 from onnx import NodeProto, TensorProto, helper, numpy_helper, shape_inference
 
-from fedbus.artifacts.engines.sessions import (
-    InferenceSession,
-    ort,
-    session_options,
-)
+from fedbus.artifacts.engines.sessions import InferenceSession, ort, session_options
 from fedbus.artifacts.graphs import IR_VERSION, attributes_of, needed_nodes
 
 Array = NDArray[Any]

@@ -19,7 +19,7 @@ from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.artifacts.weights import Weights
 from fedbus.data.tables.schema import Scaling
 
-KIND, MODEL_SPEC, SCALING = "fedbus.kind", "fedbus.model", "fedbus.scaling"
+TASK_TYPE_KEY, MODEL_SPEC, SCALING_KEY = "fedbus.kind", "fedbus.model", "fedbus.scaling"
 """Keys of the ONNX file's metadata: the task type; the model's input and classes as JSON (`ModelFacts`); and the
 standardisation of its input values as JSON (`Scaling`), if the model has one."""
 
@@ -43,8 +43,8 @@ def inference_model(
 
     Args:
         manifest: the manifest of the artifacts that the model was trained with.
-        files: paths of artifact files by their role in the manifest, such as ``eval_model``. The function
-            ``whole_model`` in ``fedbus.artifacts.weights`` lists the roles that are needed.
+        files: paths of artifact files by their role in the manifest, such as ``eval_model``.
+            ``fedbus.artifacts.weights`` lists the roles that are needed.
         weights: all parameters by name.
         scaling: the standardisation of the training data, if any. The exported model then takes raw values and
             standardises them itself.
@@ -66,11 +66,11 @@ def inference_model(
         raise ModelExportError(f"the graph of the artifacts cannot be used: {error}", hint="build them again") from None
     if scaling is not None:
         whole_graph.add_standardisation(model, source, scaling)
-        properties[SCALING] = scaling.model_dump_json()
+        properties[SCALING_KEY] = scaling.model_dump_json()
     whole_graph.return_quantity(model, manifest.model)
     model.producer_name = "fedbus"
     onnx.helper.set_model_props(
-        model, {KIND: manifest.kind, MODEL_SPEC: manifest.model.model_dump_json(), **properties}
+        model, {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC: manifest.model.model_dump_json(), **properties}
     )
     return bytes(model.SerializeToString())
 
@@ -90,7 +90,7 @@ class InferenceModel:
         try:
             self._session: Any = InferenceSession(str(model) if isinstance(model, Path) else model)
             properties: Mapping[str, str] = self._session.get_modelmeta().custom_metadata_map
-            self.kind = properties.get(KIND, DEFAULT_KIND)
+            self.kind = properties.get(TASK_TYPE_KEY, DEFAULT_KIND)
             self.facts = ImageSpec.model_validate_json(properties.get(MODEL_SPEC, ""))
         except (OSError, ort.Fail, ort.InvalidGraph, ort.InvalidProtobuf, ort.NoSuchFile, ort.InvalidArgument):
             raise ModelExportError(f"{_name(model)} is not an ONNX model that onnxruntime can open") from None

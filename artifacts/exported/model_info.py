@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from fedbus.artifacts.manifest import LAYERS, ArtifactManifest
+from fedbus.artifacts.manifest import LAYERS_KEY, ArtifactManifest
 from fedbus.artifacts.model_input import RESIZING, describe_resizing, input_of
 from fedbus.artifacts.model_specs import ImageSpec, quantity_in
 from fedbus.data.tables.schema import Scaling
@@ -21,8 +21,8 @@ def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:
         info[RESIZING] = describe_resizing(input_of(manifest).resizing)
     if scaling is not None:
         info["scaling"] = scaling.model_dump(mode="json")
-    if LAYERS in manifest.base:
-        info[LAYERS] = manifest.base[LAYERS]
+    if LAYERS_KEY in manifest.base:
+        info[LAYERS_KEY] = manifest.base[LAYERS_KEY]
     info["trained"] = [tensor.model_dump(mode="json") for tensor in manifest.trainable]
     return f"{json.dumps(info, indent=1, ensure_ascii=False)}\n".encode()
 
@@ -36,8 +36,8 @@ def describe_info(manifest: ArtifactManifest, scaling: Scaling | None) -> str:
         lines.append("The model takes (pixel / 255 - `mean`) / `std`, with the channels first.")
     if scaling is not None:
         lines.append("The weights take (value - mean) / deviation, with the numbers in `scaling`.")
-    if LAYERS in manifest.base:
-        lines.append(f"`{LAYERS}` lists the modules of the `torch.nn.Sequential` to which the weights belong.")
+    if LAYERS_KEY in manifest.base:
+        lines.append(f"`{LAYERS_KEY}` lists the modules of the `torch.nn.Sequential` to which the weights belong.")
     lines.append(
         "`trained` has the name, the shape and the offset of each trained tensor among the raw float32 values."
     )

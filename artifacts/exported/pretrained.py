@@ -15,7 +15,7 @@ from safetensors.numpy import load_file, save
 
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.lora_weights import OTHER_FORMATS_HINT, complete_weights, is_model_parameter, merge_lora
-from fedbus.artifacts.manifest import POOLING, TOKENIZER, ArtifactManifest
+from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import RESIZING, class_settings, input_of
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import LORA_SCALE, parse_mode
@@ -23,13 +23,13 @@ from fedbus.artifacts.weights import Weights
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing
-from fedbus.data.image_processors import PLAIN, steps_of
+from fedbus.data.image_processors import PLAIN_PROCESSOR, steps_of
 from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import markdown_text, some_of
 
 CONFIG, WEIGHTS, PROCESSOR, CARD = "config.json", "model.safetensors", "preprocessor_config.json", "README.md"
 ADAPTER_CONFIG, ADAPTER_WEIGHTS = "adapter_config.json", "adapter_model.safetensors"
-_OTHER_ARTIFACTS = "name the artifacts that this model was trained with: --artifacts FOLDER"
+_ARTIFACTS_HINT = "name the artifacts that this model was trained with: --artifacts FOLDER"
 _PEFT_PREFIX = "base_model.model."
 # Parameter names of Vision Transformers in transformers 5, and their names in saved files, which all versions share.
 _HUB_NAMES = (
@@ -112,7 +112,7 @@ def _image_processor(manifest: ArtifactManifest) -> dict[str, Any]:
                 explicit = {"image_processor_type": steps.processor, "resample": expected.resizing.resample}
                 return {**{key: settings[key] for key in settings if key != "feature_extractor_type"}, **explicit}
     return {
-        "image_processor_type": PLAIN,
+        "image_processor_type": PLAIN_PROCESSOR,
         "do_resize": True,
         **_size_settings(expected.resizing, size),
         "do_rescale": True,
@@ -124,7 +124,7 @@ def _image_processor(manifest: ArtifactManifest) -> dict[str, Any]:
 
 
 def _size_settings(resizing: Resizing, size: Mapping[str, int]) -> dict[str, Any]:
-    """Return the settings of `PLAIN` that resize and crop an image to this height and width."""
+    """Return the settings of `PLAIN_PROCESSOR` that resize and crop an image to this height and width."""
     settings: dict[str, Any] = {"size": size}
     if resizing.resample != Resizing.resample:
         settings["resample"] = resizing.resample
@@ -185,7 +185,7 @@ def write_adapter(folder: Path, manifest: ArtifactManifest, weights: Weights) ->
         raise ModelExportError(
             f"the training mode {mode} produces no adapter", hint="export the full model: --format safetensors"
         )
-    if POOLING in manifest.base:
+    if POOLING_KEY in manifest.base:
         raise ModelExportError(
             "peft has no place for the head of this model, which takes the mean of all tokens",
             hint="export the full model: --format safetensors",
@@ -250,11 +250,11 @@ def read_pretrained(path: Path, manifest: ArtifactManifest, base: Weights) -> We
     except (OSError, SafetensorError) as error:
         raise ModelExportError(f"{file} cannot be read: {error}") from None
     except KeyError as error:
-        raise ModelExportError(f"{file} has no tensor {error}", hint=_OTHER_ARTIFACTS) from None
+        raise ModelExportError(f"{file} has no tensor {error}", hint=_ARTIFACTS_HINT) from None
     if wrong := [name for name, value in weights.items() if value.shape != base[name].shape]:
         raise ModelExportError(
             f"{file} belongs to another model: {wrong[0]} is {weights[wrong[0]].shape}, not {base[wrong[0]].shape}",
-            hint=_OTHER_ARTIFACTS,
+            hint=_ARTIFACTS_HINT,
         )
     weights = {name: value.astype(np.float32) for name, value in weights.items()}
     return {**base, **weights} if adapter else complete_weights(weights, base)

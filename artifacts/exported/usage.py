@@ -11,7 +11,7 @@ from PIL import Image
 
 from fedbus.artifacts.exported.inference import MODEL_SPEC
 from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
-from fedbus.artifacts.manifest import POOLING, TOKENIZER, ArtifactManifest
+from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
 from fedbus.data.dataset import SCHEMA_NAME
@@ -32,10 +32,10 @@ from fedbus.data.wording import markdown_text, some_of
 PICTURE = "picture.jpg"
 ROWS = "rows.csv"
 """Name of the file with new rows that the program reads."""
-_TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we meet at noon?"]'
+_EXAMPLE_TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we meet at noon?"]'
 _GAPS = ["", "-", "?", "na", "n/a", "nan", "null"]
 """Common marks of missing cells. Rare ones would make the program longer."""
-_TRUE = ["1", *sorted(YES)]
+_YES_WORDS = ["1", *sorted(YES)]
 
 
 def usage(
@@ -61,12 +61,12 @@ def usage(
         return _text_usage(manifest, pretrained=pretrained, onnx=onnx)
     if not isinstance(manifest.model, ImageSpec):
         program = _with_examples(manifest.model, onnx, table)
-        columns = _columns(manifest.model, scaling, onnx) if scaling else ""
+        columns = _columns_table(manifest.model, scaling, onnx) if scaling else ""
         return f"{program}\n\n{columns}".strip()
     programs = [_image_with_transformers(manifest)] if pretrained else []
     if onnx:
         programs.append(_image_with_onnxruntime(manifest, onnx))
-    return "\n\n".join([_preprocessing(manifest), *programs])
+    return "\n\n".join([_preprocessing_code(manifest), *programs])
 
 
 def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> str:
@@ -75,7 +75,7 @@ def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> s
     Without an ONNX file, there is only the program that reads rows.
     """
     if table is not None and _has_plain_cells(table):
-        return _table_usage(table, _output(model, file) if file else "")
+        return _table_usage(table, _output_code(model, file) if file else "")
     if not file:
         return ""
     content = "token ids" if isinstance(model, TextSpec) else "values"
@@ -88,11 +88,11 @@ With onnxruntime, for examples float32 [n, {shape}] of {content}:
 import json, numpy, onnxruntime
 
 examples = numpy.zeros((1, {shape}), "float32")
-{_output(model, file)}
+{_output_code(model, file)}
 ```"""
 
 
-def _output(model: ModelFacts, file: str) -> str:
+def _output_code(model: ModelFacts, file: str) -> str:
     """Return the end of a program. It prints the prediction for each of the `examples`, which are an array."""
     if quantity_in(model):
         return f"""session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
@@ -105,7 +105,7 @@ logits = session.run(["{LOGITS}"], {{"{INPUTS}": examples}})[0]{last}
 print([classes[at] for at in logits.argmax(axis=1)])"""
 
 
-def _columns(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
+def _columns_table(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
     """Return a table with the name, mean and standard deviation of each input value, and the class names."""
     names = scaling.columns or tuple(f"value {number}" for number in range(len(scaling.mean)))
     onnx_note = f"`{onnx}` takes the original values and does this itself. " if onnx else ""
@@ -127,7 +127,7 @@ def _columns(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
     )
 
 
-def _preprocessing(manifest: ArtifactManifest) -> str:
+def _preprocessing_code(manifest: ArtifactManifest) -> str:
     """Return the program that prepares an image as `fedbus data prepare` does (``image_files.read_image``)."""
     expected = input_of(manifest)
     grey, width, height = expected.image.channels == 1, expected.image.width, expected.image.height
@@ -231,7 +231,7 @@ for row, text in zip(ids, texts):
 ```python
 import json, numpy, onnxruntime{imports}
 
-texts = {_TEXTS}
+texts = {_EXAMPLE_TEXTS}
 session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
 model = json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC}"])
 {encode}
@@ -241,7 +241,7 @@ print([model["classes"][at] for at in logits.argmax(axis=1)])
 
 
 def _texts_with_transformers(manifest: ArtifactManifest) -> str:
-    pooling = manifest.base.get(POOLING)
+    pooling = manifest.base.get(POOLING_KEY)
     if not isinstance(pooling, dict):
         return f"""With transformers:
 
@@ -249,7 +249,7 @@ def _texts_with_transformers(manifest: ArtifactManifest) -> str:
 from transformers import pipeline
 
 classify = pipeline("text-classification", model=".", truncation=True, max_length={manifest.model.input_shape[0]})
-print(classify({_TEXTS}))
+print(classify({_EXAMPLE_TEXTS}))
 ```"""
     return f"""With transformers, which has no class for this model, because its head takes the mean of all tokens:
 
@@ -258,7 +258,7 @@ import torch
 from safetensors.torch import load_file
 from transformers import AutoModel, AutoTokenizer
 
-texts = {_TEXTS}
+texts = {_EXAMPLE_TEXTS}
 encoder, tokenizer = AutoModel.from_pretrained("."), AutoTokenizer.from_pretrained(".")
 tensors = load_file("model.safetensors")
 batch = tokenizer(texts, truncation=True, max_length={manifest.model.input_shape[0]}, padding=True, return_tensors="pt")
@@ -291,14 +291,14 @@ def _table_usage(schema: TableSchema, output: str) -> str:
 
 Save new rows as `{ROWS}`, with the columns of the original table in any order:
 
-{_fenced("csv", _example(schema))}
+{_fenced("csv", _example_csv(schema))}
 
 This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {" and ".join(packages)}:
 
-{_fenced("python", f"{_reading(schema, packages)}{output}")}"""
+{_fenced("python", f"{_reading_code(schema, packages)}{output}")}"""
 
 
-def _reading(schema: TableSchema, packages: list[str]) -> str:
+def _reading_code(schema: TableSchema, packages: list[str]) -> str:
     """Return a program that reads the rows into `examples`. It handles only the types of columns that the table has."""
     encode = ""
     if _has(schema, CategoryColumn):
@@ -313,7 +313,7 @@ def _reading(schema: TableSchema, packages: list[str]) -> str:
     if _has(schema, YesNoColumn):
         encode += f"""
     if column["type"] == "yes-no":
-        return [cell.lower() in "{" ".join(_TRUE)}".split()]"""
+        return [cell.lower() in "{" ".join(_YES_WORDS)}".split()]"""
     if _has(schema, DateColumn):
         day_first = "" if schema.day_first else ' and "." in cell'
         encode += f"""
@@ -356,7 +356,7 @@ def _has(schema: TableSchema, *types: type[Column]) -> bool:
     return any(isinstance(column, types) for column in schema.columns)
 
 
-def _example(schema: TableSchema) -> str:
+def _example_csv(schema: TableSchema) -> str:
     """Return a header and a row with typical cells."""
     stream = io.StringIO()
     writer = csv.writer(stream, delimiter=";" if schema.decimal == "," else ",", lineterminator="\n")

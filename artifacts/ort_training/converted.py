@@ -41,7 +41,7 @@ _ACCUMULATOR_INPUTS = ("lazy_reset_grad", ".accumulation.buffer")
 _HEADER = f'<domain: "{_DOMAIN}", opset_import: ["": 15]>'
 _LAST_AXIS = "last = Constant <value = int64[1] {-1}> ()"
 # Functions that replace the training operators of the same names. Most compute the gradients of an operator's inputs
-# from the gradient `dy` of its result. Softmax and layer norm must run along the last axis, which `_standard` checks.
+# from the gradient `dy` of its result. Softmax and layer norm must run along the last axis (`_standard_nodes`).
 _FUNCTIONS = (
     # Gelu is x * cdf(x) with the normal distribution's cdf, so its derivative is cdf(x) + x * density(x).
     """GeluGrad (dy, x) => (dx) {
@@ -162,7 +162,7 @@ class ConvertedEngine(SessionEngine):
         part = "" if manifest.prefix is None else "suffix_"
         try:
             training = onnx.load(files[f"{part}training_model"])
-            gradients = with_standard_gradients(training)
+            gradients = replace_training_operators(training)
             self._step = InferenceSession(training.SerializeToString(), self.options)
             self._predict = InferenceSession(str(files[f"{part}eval_model"]), self.options)
             self._prefix = InferenceSession(str(files["prefix_model"]), self.options) if part else None
@@ -245,7 +245,7 @@ class ConvertedEngine(SessionEngine):
         return direction
 
 
-def with_standard_gradients(model: Any) -> dict[str, str]:
+def replace_training_operators(model: Any) -> dict[str, str]:
     """Replace a model's training operators by standard ones. Return the names of the gradients by parameter.
 
     The loss remains the first output. The gradients follow in the order of the returned names. Raises EngineError for
@@ -259,7 +259,7 @@ def with_standard_gradients(model: Any) -> dict[str, str]:
         if node.domain == _TRAINING_DOMAIN and node.op_type == "InPlaceAccumulatorV2":
             gradients[node.input[1].removesuffix("_grad")] = node.input[1]
         else:
-            nodes += _standard(node, functions) if node.domain == _TRAINING_DOMAIN else [node]
+            nodes += _standard_nodes(node, functions) if node.domain == _TRAINING_DOMAIN else [node]
     graph = model.graph
     replace_all(graph.node, nodes)
     replace_all(graph.input, (value for value in graph.input if not value.name.endswith(_ACCUMULATOR_INPUTS)))
@@ -270,7 +270,7 @@ def with_standard_gradients(model: Any) -> dict[str, str]:
     return gradients
 
 
-def _standard(node: Any, functions: dict[str, Any]) -> Iterator[Any]:
+def _standard_nodes(node: Any, functions: dict[str, Any]) -> Iterator[Any]:
     """Yield standard nodes that replace a training operator. Yield onnxruntime's inference operators unchanged."""
     attributes = attributes_of(node)
     if node.op_type == "ConcatTraining":

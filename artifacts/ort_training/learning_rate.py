@@ -21,7 +21,7 @@ _VARINT, _EIGHT_BYTES, _LENGTH, _FOUR_BYTES = 0, 1, 2, 5
 # Maximum bytes of a varint, because each byte stores 7 of at most 64 bits.
 _LONGEST_VARINT = 10
 _HINT = "rebuild the artifacts"
-Span = tuple[int, int]
+ByteRange = tuple[int, int]
 """Start and end of a byte range; the end is exclusive."""
 
 
@@ -55,7 +55,7 @@ def _find_initializer(model: bytes, name: str) -> int:
     raise OptimizerModelError(f"the optimizer model has no float32 [1] initializer {name!r}", hint=_HINT)
 
 
-def _raw_float(model: bytes, tensor: Span, name: bytes) -> int | None:
+def _raw_float(model: bytes, tensor: ByteRange, name: bytes) -> int | None:
     """Return the offset of a tensor's raw value if the tensor is a float32 [1] with this name, else None."""
     name_matches, data_type, dims, raw = False, 0, list[int](), None
     for field, value in _fields(model, tensor):
@@ -71,7 +71,7 @@ def _raw_float(model: bytes, tensor: Span, name: bytes) -> int | None:
     return raw[0]
 
 
-def _fields(model: bytes, span: Span) -> Iterator[tuple[int, int | Span]]:
+def _fields(model: bytes, span: ByteRange) -> Iterator[tuple[int, int | ByteRange]]:
     """Yield the field number and value of each field in a protobuf message.
 
     The value is a number for varints and a span for length-delimited fields. Fixed-size fields are skipped. Raises

@@ -22,7 +22,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.artifacts.quantities import standardised_levels
 from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
-from fedbus.data.class_names import bounded, make_unique
+from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.dataset import MAX_VALUES, ExampleFormat
 from fedbus.data.image_format import MAX_SIDE, as_size, sides
 from fedbus.data.tokens import TOKENIZER_NAME
@@ -32,9 +32,9 @@ MAX_VOCABULARY = 1 << 24
 """Largest number of token ids. They are stored as float32, which represents no larger integers exactly."""
 MAX_STD = 10
 """Largest standard deviation of pixels from 0 to 1. Programs with a larger one assume pixels from 0 to 255."""
-UNNAMED = "model"
+NO_NAME = "model"
 """Name of a model that does not give one."""
-UNKNOWN = "unknown"
+UNKNOWN_LICENCE = "unknown"
 """Licence of a model that does not give one."""
 
 
@@ -71,7 +71,7 @@ class Images(_Input):
             height, width = sides(_size(self.size))
             raise ExportError(
                 f"fedbus prepares images with 1 or 3 channels, not {channels}",
-                hint=f"for photos, pass channels=3; otherwise {_as_vectors((channels, height, width))}",
+                hint=f"for photos, pass channels=3; otherwise {_vectors_hint((channels, height, width))}",
             )
         mean, std = (_decimal_numbers(getattr(self, name), f"the {name} of fedbus.Images") for name in ("mean", "std"))
         _replace(self, size=_size(self.size), channels=channels, mean=mean, std=std)
@@ -106,7 +106,7 @@ class Vectors(_Input):
         """Raise ExportError unless the number of values is valid."""
         hint = "pass the number of columns, such as fedbus.Vectors(X.shape[1])"
         shape = [length for length in _items_of(self.values) or () if isinstance(length, int)]
-        hint = _as_vectors(shape) if len(shape) > 1 else hint
+        hint = _vectors_hint(shape) if len(shape) > 1 else hint
         _replace(self, values=_whole_number(self.values, "the length of fedbus.Vectors", most=MAX_VALUES, hint=hint))
 
     def spec(self, **common: Any) -> ModelFacts:
@@ -183,14 +183,14 @@ def _size(value: object) -> int | tuple[int, int]:
     lengths = _items_of(value) or [value]
     if len(lengths) > 2:
         raise ExportError(
-            f"the size of fedbus.Images is one number, or height and width, not {_quoted(value)}",
+            f"the size of fedbus.Images is one number, or height and width, not {_as_text(value)}",
             hint="give the channels by name, as in fedbus.Images(224, channels=3)",
         )
     pixels = [_whole_number(length, "the size of fedbus.Images", most=MAX_SIDE) for length in lengths]
     return as_size(pixels[0], pixels[-1])
 
 
-def _as_vectors(shape: Sequence[int]) -> str:
+def _vectors_hint(shape: Sequence[int]) -> str:
     """Return the hint for examples of a shape that only the model can restore, such as windows of several sensors."""
     return (
         f"store each example as one row of values, declare fedbus.Vectors({prod(shape)}), "
@@ -248,8 +248,8 @@ class Model:
     input: Images | Vectors | Text
     classes: int | Sequence[str] = ()
     loss: Callable[[Tensor, Tensor], Tensor] | None = None
-    name: str = UNNAMED
-    licence: str = UNKNOWN
+    name: str = NO_NAME
+    licence: str = UNKNOWN_LICENCE
     quantity: QuantitySpec | None = None
 
     def __post_init__(self) -> None:
@@ -257,8 +257,8 @@ class Model:
         _check_arguments(self.module, self.input, self.loss)
         # The object is frozen, except while it is created.
         object.__setattr__(self, "classes", class_names(self.classes))
-        object.__setattr__(self, "name", str(self.name or UNNAMED))
-        object.__setattr__(self, "licence", str(self.licence or UNKNOWN))
+        object.__setattr__(self, "name", str(self.name or NO_NAME))
+        object.__setattr__(self, "licence", str(self.licence or UNKNOWN_LICENCE))
 
     @property
     def about(self) -> dict[str, Any]:
@@ -293,7 +293,7 @@ class Model:
         return self.input.spec(
             **({} if self.quantity is None else {"quantity": self.quantity}),
             architecture=type(self.module).__name__,
-            classes=bounded(make_unique(names)),
+            classes=check_name_lengths(make_unique(names)),
             parameters_total=parameters,
             licence=self.licence,
         )
@@ -328,13 +328,13 @@ def _check_arguments(module: object, described: object, loss: object) -> None:
         )
     if not isinstance(described, Images | Vectors | Text):
         raise ExportError(
-            f"the input of a fedbus.Model is described by fedbus.Images, Vectors or Text, not by {_quoted(described)}",
+            f"the input of a fedbus.Model is described by fedbus.Images, Vectors or Text, not by {_as_text(described)}",
             hint="as in fedbus.Model(net, fedbus.Images(224), classes=10)",
         )
     if loss is not None and (isinstance(loss, type) or not callable(loss)):
         name = loss.__name__ if isinstance(loss, type) else "torch.nn.CrossEntropyLoss"
         raise ExportError(
-            f"the loss of a fedbus.Model is a function of outputs and targets, not {_quoted(loss)}",
+            f"the loss of a fedbus.Model is a function of outputs and targets, not {_as_text(loss)}",
             hint=f"as in loss={name}()",
         )
 
@@ -368,7 +368,7 @@ def _whole_number(value: object, what: str, *, least: int = 1, most: int, hint: 
         value = value[0]
     number = _number(value)
     if number is None or number != int(number):
-        raise ExportError(f"{what} must be a whole number, not {_quoted(value)}", hint=hint)
+        raise ExportError(f"{what} must be a whole number, not {_as_text(value)}", hint=hint)
     if not least <= number <= most:
         raise ExportError(f"{what} must be from {least:,} to {most:,}, not {int(number):,}", hint=hint)
     return int(number)
@@ -381,7 +381,7 @@ def _decimal_numbers(value: object, what: str) -> float | tuple[float, ...]:
         return single
     numbers = tuple(number for item in _items_of(value) or () if (number := _number(item)) is not None)
     if not numbers or len(numbers) < len(_items_of(value) or ()):
-        raise ExportError(f"{what} must be a number, or one for each channel, not {_quoted(value)}")
+        raise ExportError(f"{what} must be a number, or one for each channel, not {_as_text(value)}")
     return numbers
 
 
@@ -403,7 +403,7 @@ def class_names(value: object) -> int | tuple[str, ...]:
     names = [_class_name(item) for item in _items_of(value) or ()]
     if _items_of(value) is None or None in names:
         raise ExportError(
-            f"the classes must be a number or a list of names, not {_quoted(value)}",
+            f"the classes must be a number or a list of names, not {_as_text(value)}",
             hint="as in classes=['cat', 'dog']",
         )
     if hasattr(value, "tolist") and len(set(names)) < len(names):
@@ -422,7 +422,7 @@ def _items_of(value: object) -> list[object] | None:
     return list(items) if isinstance(items, Iterable) else None
 
 
-def _quoted(value: object) -> str:
+def _as_text(value: object) -> str:
     """Return a value for a message, in one short line."""
     if isinstance(value, type):
         return f"the class {value.__name__}"
@@ -454,6 +454,6 @@ def _in_order(names: Mapping[object, object]) -> list[object]:
         if sorted(ordered) == list(range(len(names))):
             return [ordered[index] for index in range(len(names))]
     raise ExportError(
-        f"the classes are a dictionary without the indices 0 to {len(names) - 1}: {_quoted(names)}",
+        f"the classes are a dictionary without the indices 0 to {len(names) - 1}: {_as_text(names)}",
         hint="pass a list of the names in the order of the model's outputs",
     )

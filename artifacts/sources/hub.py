@@ -1,4 +1,4 @@
-"""Read the files of a Hugging Face model from a folder or the hub, and turn load errors into an ExportError.
+"""Fetch the files of a Hugging Face model from a folder or the hub. Failures become an ExportError.
 
 A check that the model exists comes first, because transformers retries an unreachable hub for about half a minute.
 """
@@ -23,25 +23,20 @@ from transformers.utils.logging import disable_progress_bar, get_verbosity, set_
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.missing_packages import missing_package, timm_advice
-from fedbus.artifacts.progress import Progress, Stage, repeating
+from fedbus.artifacts.progress import Stage, StageReporter, repeating
 from fedbus.data.encodings import read_text
-from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, converted_tokenizer
+from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, convert_tokenizer
 from fedbus.data.wording import some_of
 
 CHECKPOINT = re.compile(r"checkpoint-(\d+)")
 """Name of a folder that a Trainer of transformers writes, with the number of its step."""
-
-
 _HINT = "check the spelling; name a folder written by save_pretrained, or a model on a hub that this machine can reach"
 _TIMM = "timm"
 # Seconds to wait for the hub's answer.
 _TIMEOUT_S = 10
-
-
-_WEIGHTS = {"model*.safetensors": "model.safetensors", "pytorch_model*.bin": "pytorch_model.bin"}
+_WEIGHT_FILES = {"model*.safetensors": "model.safetensors", "pytorch_model*.bin": "pytorch_model.bin"}
 """Patterns for files with weights, and the usual name. transformers prefers the first."""
-
-_ENDS = ("", ".index.json")
+_WEIGHT_ENDINGS = ("", ".index.json")
 """Large models have several files with weights, and an index of them."""
 
 
@@ -62,7 +57,7 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
     """
     disable_progress_bar()
     check_exists(source)
-    weights = [f"{name}{end}" for name in _WEIGHTS.values() for end in _ENDS]
+    weights = [f"{name}{end}" for name in _WEIGHT_FILES.values() for end in _WEIGHT_ENDINGS]
     if stage and not Path(source).is_dir() and not any(_is_cached(source, name) for name in weights):
         with repeating(stage) as progress:
             _download_weights(source, progress)
@@ -87,7 +82,7 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
         set_verbosity(verbosity)
 
 
-def config_of(source: str) -> Any:
+def load_config(source: str) -> Any:
     """Return the configuration of a model, or None if it cannot be loaded. Loading the model then raises the error."""
     with suppress(ExportError), loading(source):
         return transformers.AutoConfig.from_pretrained(source)
@@ -130,7 +125,7 @@ def _ask_hub(source: str) -> None:
         raise ExportError(message, hint=_HINT) from error
 
 
-def _download_weights(source: str, progress: Progress) -> None:
+def _download_weights(source: str, progress: StageReporter) -> None:
     """Download the files that transformers will load, and report the number of megabytes.
 
     If that fails, transformers tries again, and reports the cause.
@@ -150,14 +145,14 @@ def _download_weights(source: str, progress: Progress) -> None:
 
     with suppress(Exception):
         files = [file.rfilename for file in HfApi().model_info(source, timeout=_TIMEOUT_S).siblings or ()]
-        for name in next(filter(None, (fnmatch.filter(files, pattern) for pattern in _WEIGHTS)), []):
+        for name in next(filter(None, (fnmatch.filter(files, pattern) for pattern in _WEIGHT_FILES)), []):
             progress(f"downloading {name} of {source}")
             hf_hub_download(source, name, tqdm_class=Bar)
 
 
-def json_file(source: str, name: str) -> dict[str, Any]:
+def fetch_json(source: str, name: str) -> dict[str, Any]:
     """Return the object in a model's JSON file, or {} without the file. Raises ExportError for other content."""
-    path = optional_file(source, name)
+    path = fetch_file(source, name)
     if path is None:
         return {}
     try:
@@ -169,7 +164,7 @@ def json_file(source: str, name: str) -> dict[str, Any]:
     return content
 
 
-def optional_file(source: str, name: str) -> Path | None:
+def fetch_file(source: str, name: str) -> Path | None:
     """Return the path of a file in a local model folder, or of a downloaded file of a model on the hub.
 
     For a checkpoint of a Trainer, the file may also be in the folder above. Return None when the file does not exist or
@@ -188,22 +183,22 @@ def optional_file(source: str, name: str) -> Path | None:
     return Path(path) if path else None
 
 
-def tokenizer_file(source: str) -> Path | None:
+def fetch_tokenizer(source: str) -> Path | None:
     """Return the `tokenizer.json` of a model, converted from its vocabulary if necessary, or None if it has neither."""
-    if file := optional_file(source, TOKENIZER_NAME):
+    if file := fetch_file(source, TOKENIZER_NAME):
         return file
     for name in VOCABULARIES:
-        if file := optional_file(source, name):
+        if file := fetch_file(source, name):
             with loading(source):
-                return converted_tokenizer(str(file.parent) if Path(source).is_dir() else source)
+                return convert_tokenizer(str(file.parent) if Path(source).is_dir() else source)
     return None
 
 
-def card_licence(source: str) -> str:
+def fetch_licence(source: str) -> str:
     """Return the licence in the front matter of a model card, several with commas between them, or "unknown"."""
     import yaml  # type: ignore[import-untyped]
 
-    card = optional_file(source, "README.md")
+    card = fetch_file(source, "README.md")
     front = re.match(r"\s*---\s*\n(.*?)\n---", read_text(card), re.DOTALL) if card else None
     try:
         facts = yaml.load(front[1], yaml.BaseLoader) if front else None

@@ -18,9 +18,9 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_input import RESIZING, SIZE_HINT, class_settings, describe_resizing, image_steps
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.progress import Stage
-from fedbus.artifacts.sources.hub import card_licence, json_file, loading
+from fedbus.artifacts.sources.hub import fetch_json, fetch_licence, loading
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
-from fedbus.data.class_names import bounded, make_unique
+from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing, as_size, sides
 from fedbus.data.image_processors import FILE_NAME
@@ -28,7 +28,7 @@ from fedbus.data.wording import some_of
 
 _CLASS_NAMES = ("id2label", "label2id", "label_names")
 """Entries of a configuration with the class names. Models of timm have a list."""
-_LINEAR = (torch.nn.Linear, torch.nn.Conv2d)
+_LINEAR_LAYERS = (torch.nn.Linear, torch.nn.Conv2d)
 
 
 @dataclass(frozen=True)
@@ -107,7 +107,7 @@ class BaseModel:
 
         Raises ClassNamesError when a name is too long.
         """
-        return bounded(classes_of(self.model.config))
+        return check_name_lengths(classes_of(self.model.config))
 
 
 def saved_names(model: PreTrainedModel) -> dict[str, str]:
@@ -149,7 +149,7 @@ def load_base(
     if missing_head and classes is None:
         raise ExportError(f"{source!r} has no classification head", hint="name the classes with --labels FILE")
     channels = getattr(model.config, "num_channels", 3)
-    processor = json_file(source, FILE_NAME)
+    processor = fetch_json(source, FILE_NAME)
     try:
         steps, size = image_steps(processor, config.to_dict(), channels)
     except PreparationError as error:
@@ -164,7 +164,7 @@ def load_base(
         name=Path(source).name or source,
         mean=steps.mean,
         std=steps.std,
-        licence=card_licence(source),
+        licence=fetch_licence(source),
         origin={"source": source, "revision": getattr(config, "_commit_hash", None), "processor": processor},
         size=size,
         resizing=steps.resizing,
@@ -228,7 +228,7 @@ def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
     classes = make_unique(classes)
     order = [own[name] for name in classes]
     layers = dict.fromkeys(model.get_submodule(name.rpartition(".")[0]) for name in head_parameters(model))
-    outputs = [layer for layer in layers if isinstance(layer, _LINEAR) and len(layer.weight) == len(order)]
+    outputs = [layer for layer in layers if isinstance(layer, _LINEAR_LAYERS) and len(layer.weight) == len(order)]
     for layer in outputs:
         # A distilled model has two output layers. A square layer before the last one is a hidden layer.
         if layer is outputs[-1] or layer.weight.shape[1] != len(order):

@@ -21,29 +21,29 @@ from fedbus.artifacts.model_input import RESIZING, describe_resizing, image_step
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.declared_model import Images, Model
-from fedbus.artifacts.sources.hub import card_licence, json_file, loading
+from fedbus.artifacts.sources.hub import fetch_json, fetch_licence, loading
 from fedbus.data.image_format import Resizing
 
-SIDE = 224
+IMAGE_SIDE = 224
 """Height and width of the images that the model was trained on, in pixels."""
 FEATURE_LENGTH = 16
 """L2 norm of the features that a new head gets. With it, the default learning rate of a build suits the head."""
 _STAGES = ((2, nn.ReLU), (2, nn.ReLU), (2, nn.Hardswish), (1, nn.Hardswish), (2, nn.Hardswish), (1, nn.Hardswish))
 """Stride of each stage's first block, and the activation of its blocks."""
-_Weights = Mapping[str, Tensor]
+_Tensors = Mapping[str, Tensor]
 
 
-def _below(weights: _Weights, name: str) -> _Weights:
+def _below(weights: _Tensors, name: str) -> _Tensors:
     """Return the tensors of a layer, without the layer's name in theirs."""
     return {key.removeprefix(f"{name}."): value for key, value in weights.items() if key.startswith(f"{name}.")}
 
 
-def _numbered(weights: _Weights) -> list[_Weights]:
+def _numbered(weights: _Tensors) -> list[_Tensors]:
     """Return the tensors of the layers 0, 1, and so on."""
     return list(takewhile(bool, (_below(weights, str(number)) for number in count())))
 
 
-def _convolution(weights: _Weights, name: str, stride: int = 1) -> nn.Conv2d:
+def _convolution(weights: _Tensors, name: str, stride: int = 1) -> nn.Conv2d:
     """Return a convolution that fits its tensors. One with a single input for each output is depthwise."""
     outputs, inputs, kernel, _ = weights[f"{name}.weight"].shape
     groups = outputs if inputs == 1 else 1
@@ -51,12 +51,12 @@ def _convolution(weights: _Weights, name: str, stride: int = 1) -> nn.Conv2d:
     return nn.Conv2d(inputs * groups, outputs, kernel, stride, kernel // 2, groups=groups, bias=has_bias)
 
 
-def _norm(weights: _Weights, name: str) -> nn.BatchNorm2d:
+def _norm(weights: _Tensors, name: str) -> nn.BatchNorm2d:
     return nn.BatchNorm2d(len(weights[f"{name}.weight"]))
 
 
 class _SqueezeAndExcite(nn.Module):
-    def __init__(self, weights: _Weights) -> None:
+    def __init__(self, weights: _Tensors) -> None:
         super().__init__()
         self.conv_reduce, self.conv_expand = _convolution(weights, "conv_reduce"), _convolution(weights, "conv_expand")
 
@@ -69,7 +69,7 @@ class _SqueezeAndExcite(nn.Module):
 class _Block(nn.Sequential):
     """An inverted residual block. The first block has no expansion, and the last one is only a convolution."""
 
-    def __init__(self, weights: _Weights, stride: int, activation: Callable[[], nn.Module]) -> None:
+    def __init__(self, weights: _Tensors, stride: int, activation: Callable[[], nn.Module]) -> None:
         super().__init__()
         order = ("conv_pw", "conv_dw", "conv_pwl") if "conv_pwl.weight" in weights else ("conv", "conv_dw", "conv_pw")
         names = [name for name in order if f"{name}.weight" in weights]
@@ -97,7 +97,7 @@ class MobileNetV3(nn.Module):
     gets features with a mean of 0 and a norm of `FEATURE_LENGTH`, so that one learning rate suits all photos.
     """
 
-    def __init__(self, weights: _Weights, classes: int | None = None) -> None:
+    def __init__(self, weights: _Tensors, classes: int | None = None) -> None:
         super().__init__()
         self.conv_stem, self.bn1 = _convolution(weights, "conv_stem", 2), _norm(weights, "bn1")
         self.blocks = nn.Sequential()
@@ -128,11 +128,11 @@ class _WithNewHead(Model):
     def about(self) -> dict[str, Any]:
         """Origin of the model, for the manifest."""
         # Things often reach the edge of a photo, so the model gets the largest square in it.
-        resizing = describe_resizing(Resizing(shortest_edge=SIDE))
+        resizing = describe_resizing(Resizing(shortest_edge=IMAGE_SIDE))
         return {**super().about, "source": FEW_PHOTOS_MODEL, "fresh_head": True, RESIZING: resizing}
 
 
-def load_weights(stage: Stage = lambda _: None) -> _Weights:
+def load_weights(stage: Stage = lambda _: None) -> _Tensors:
     """Return the pretrained weights, which the hub's client downloads once. Raises ExportError if that fails."""
     with loading(FEW_PHOTOS_MODEL, stage):
         return load_file(str(cached_file(FEW_PHOTOS_MODEL, "model.safetensors")))
@@ -150,11 +150,11 @@ def load_mobilenet(classes: Sequence[str] | None, *, stage: Stage = lambda _: No
             hint="put the photos into a folder for each class, or name the classes with --labels",
         )
     weights = load_weights(stage)
-    steps, _ = image_steps({}, json_file(FEW_PHOTOS_MODEL, "config.json"), 3)
+    steps, _ = image_steps({}, fetch_json(FEW_PHOTOS_MODEL, "config.json"), 3)
     return _WithNewHead(
         MobileNetV3(weights, len(classes)).eval(),
-        Images(SIDE, mean=steps.mean, std=steps.std),
+        Images(IMAGE_SIDE, mean=steps.mean, std=steps.std),
         classes,
         name=FEW_PHOTOS_MODEL.partition("/")[2],
-        licence=card_licence(FEW_PHOTOS_MODEL),
+        licence=fetch_licence(FEW_PHOTOS_MODEL),
     )

@@ -13,14 +13,14 @@ import torch
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_specs import QuantitySpec
-from fedbus.artifacts.sources.declared_model import UNNAMED, Images, Model, Text, Vectors, declared_input, with_labels
+from fedbus.artifacts.sources.declared_model import NO_NAME, Images, Model, Text, Vectors, declared_input, with_labels
 from fedbus.artifacts.sources.plain_module import make_plain
 from fedbus.artifacts.sources.user_program import program_error, run_program
 from fedbus.data.dataset import ExampleFormat
 from fedbus.data.wording import some_of
 
 _EXAMPLE = "def model(): return fedbus.Model(torch.nn.Linear(784, 10), fedbus.Vectors(784), classes=10)"
-_OPTIONAL = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
+_VARIADIC_KINDS = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
 def is_function(source: str) -> bool:
@@ -67,7 +67,7 @@ def load_function(
                 raise program_error(source, path, error) from error
             with chdir(path.parent):
                 model = _create(path, name, examples)
-    named = replace(model, name=path.stem if model.name == UNNAMED else model.name)
+    named = replace(model, name=path.stem if model.name == NO_NAME else model.name)
     return named if classes is None else with_labels(named, classes, quantity)
 
 
@@ -77,10 +77,10 @@ def _create(path: Path, name: str, examples: ExampleFormat | None) -> Model:
     try:
         with run_program(path) as program:
             if not hasattr(program, name):
-                raise ExportError(f"{path.name} has no {name}{_candidates(program)}", hint=f"add it: {_EXAMPLE}")
+                raise ExportError(f"{path.name} has no {name}{_candidates_text(program)}", hint=f"add it: {_EXAMPLE}")
             value = getattr(program, name)
             if callable(value) and not isinstance(value, torch.nn.Module):
-                if missing := _required(value):
+                if missing := _required_parameters(value):
                     raise ExportError(
                         f"{source} needs {some_of(missing)}, and is called without arguments",
                         hint=f"give them default values, or write a function that calls {name}",
@@ -112,18 +112,18 @@ def _as_model(value: object, source: str, examples: ExampleFormat | None) -> Mod
     raise ExportError(f"{source} returns a {type(value).__name__}, not a fedbus.Model", hint=f"as in: {_EXAMPLE}")
 
 
-def _required(function: Callable[..., object]) -> list[str]:
+def _required_parameters(function: Callable[..., object]) -> list[str]:
     """Return the names of the parameters that a function needs. Some functions do not tell."""
     with suppress(ValueError, TypeError):
         return [
             parameter.name
             for parameter in inspect.signature(function).parameters.values()
-            if parameter.default is parameter.empty and parameter.kind not in _OPTIONAL
+            if parameter.default is parameter.empty and parameter.kind not in _VARIADIC_KINDS
         ]
     return []
 
 
-def _candidates(program: ModuleType) -> str:
+def _candidates_text(program: ModuleType) -> str:
     """Return the names in a program that may stand for a model, for a message."""
     names = [
         name

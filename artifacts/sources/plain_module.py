@@ -5,11 +5,11 @@ from __future__ import annotations
 import torch
 from torch import nn
 
-from fedbus.artifacts.building.diagnosis import user_location
+from fedbus.artifacts.building.diagnosis import forward_error
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.declared_model import Images, Text, Vectors
 
-_PARALLEL = (nn.DataParallel, nn.parallel.DistributedDataParallel)
+_PARALLEL_WRAPPERS = (nn.DataParallel, nn.parallel.DistributedDataParallel)
 _LazyModule = nn.modules.lazy.LazyModuleMixin
 
 
@@ -20,7 +20,7 @@ def make_plain(module: nn.Module, described: Images | Vectors | Text) -> nn.Modu
 
     Raises ExportError for TorchScript, if a parameter has no values, or if the forward pass for lazy layers fails.
     """
-    module = _unwrapped(module)
+    module = _unwrap(module)
     if any(isinstance(part, torch.jit.ScriptModule) for part in module.modules()):
         raise ExportError(
             "the gradient of a TorchScript module cannot be exported",
@@ -41,20 +41,20 @@ def make_plain(module: nn.Module, described: Images | Vectors | Text) -> nn.Modu
     return module
 
 
-def _unwrapped(module: nn.Module) -> nn.Module:
+def _unwrap(module: nn.Module) -> nn.Module:
     """Return a module without the wrappers around it and around its parts. They change the names of parameters."""
-    while (inner := _inside(module)) is not None:
+    while (inner := _wrapped_module(module)) is not None:
         module = inner
     for parent in list(module.modules()):
         for name, child in parent.named_children():
-            if _inside(child) is not None:
-                setattr(parent, name, _unwrapped(child))
+            if _wrapped_module(child) is not None:
+                setattr(parent, name, _unwrap(child))
     return module
 
 
-def _inside(module: nn.Module) -> nn.Module | None:
+def _wrapped_module(module: nn.Module) -> nn.Module | None:
     """Return the module in a wrapper, or None for any other module."""
-    inner = module.module if isinstance(module, _PARALLEL) else getattr(module, "_orig_mod", None)
+    inner = module.module if isinstance(module, _PARALLEL_WRAPPERS) else getattr(module, "_orig_mod", None)
     return inner if isinstance(inner, nn.Module) else None
 
 
@@ -67,10 +67,6 @@ def _initialise(module: nn.Module, described: Images | Vectors | Text) -> None:
         with torch.no_grad():
             module.eval()(example)
     except Exception as error:
-        # The model may raise any exception. The exception's own message explains the failure best.
-        raise ExportError(
-            f"lazy layers take their sizes from a batch of shape {list(example.shape)}, and {type(module).__name__} "
-            f"fails with it{user_location(error)}: {type(error).__name__}: {error}",
-            hint="correct the model's code, or the input declared in fedbus.Model",
-        ) from error
+        cause = f"lazy layers take their sizes from a batch of shape {list(example.shape)}"
+        raise forward_error(f"{cause}, and {type(module).__name__} fails with it", error) from error
     module.train(was_training)

@@ -16,32 +16,32 @@ import transformers
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.exported.pretrained import ADAPTER_CONFIG, CARD, CONFIG, PROCESSOR
-from fedbus.artifacts.sources.hub import CHECKPOINT, check_exists, json_file, loading, optional_file, tokenizer_file
+from fedbus.artifacts.sources.hub import CHECKPOINT, check_exists, fetch_file, fetch_json, fetch_tokenizer, loading
 from fedbus.bus.process.files import sha256_of
 from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import some_of
 
-_FUNCTION = "write a function that {}, and returns it as a fedbus.Model; pass it as --model FILE.py:FUNCTION"
-_LAYERS = _FUNCTION.format("creates the same layers in PyTorch, copies the weights into them")
-_FILES = {
+_HINT_FORMAT = "write a function that {}, and returns it as a fedbus.Model; pass it as --model FILE.py:FUNCTION"
+_LAYERS_HINT = _HINT_FORMAT.format("creates the same layers in PyTorch, copies the weights into them")
+_FILE_ADVICE = {
     (".pt", ".pth", ".bin"): (
         "a file of PyTorch, which does not contain the model's Python code",
-        _FUNCTION.format("creates the module, calls load_state_dict(torch.load({file!r}, map_location='cpu'))"),
+        _HINT_FORMAT.format("creates the module, calls load_state_dict(torch.load({file!r}, map_location='cpu'))"),
     ),
     (".safetensors",): (
         "a file of weights, which does not contain the model's code",
-        _FUNCTION.format("creates the module, calls safetensors.torch.load_model(module, {file!r})"),
+        _HINT_FORMAT.format("creates the module, calls safetensors.torch.load_model(module, {file!r})"),
     ),
     (".ckpt",): (
         "a checkpoint, which does not contain the model's code",
-        _FUNCTION.format("loads the module, for Lightning with load_from_checkpoint({file!r}, map_location='cpu')"),
+        _HINT_FORMAT.format("loads the module, for Lightning with load_from_checkpoint({file!r}, map_location='cpu')"),
     ),
-    (".onnx", ".tflite", ".pb", ".gguf"): ("a graph for predictions, and fedbus trains PyTorch modules", _LAYERS),
-    (".h5", ".hdf5", ".keras"): ("a model of Keras, and fedbus trains PyTorch modules", _LAYERS),
-    (".pkl", ".pickle", ".joblib"): ("a pickled object, and fedbus trains PyTorch modules", _LAYERS),
+    (".onnx", ".tflite", ".pb", ".gguf"): ("a graph for predictions, and fedbus trains PyTorch modules", _LAYERS_HINT),
+    (".h5", ".hdf5", ".keras"): ("a model of Keras, and fedbus trains PyTorch modules", _LAYERS_HINT),
+    (".pkl", ".pickle", ".joblib"): ("a pickled object, and fedbus trains PyTorch modules", _LAYERS_HINT),
 }
 """What a file is and how to go on, by the endings of its name."""
-_TASKS = {"SEQ_CLS": "AutoModelForSequenceClassification", "CAUSAL_LM": "AutoModelForCausalLM"}
+_AUTO_CLASSES = {"SEQ_CLS": "AutoModelForSequenceClassification", "CAUSAL_LM": "AutoModelForCausalLM"}
 """Classes of transformers by the task type of an adapter. PEFT has no task type for images."""
 _HEADS = ("classifier", "score")
 
@@ -64,8 +64,8 @@ def model_folder(source: str, cache: Path, *, report: Callable[[str], None] = la
     if path.is_dir() and not _has_model(path):
         source = str(_checkpoint(path, report))
     check_exists(source)
-    if optional_file(source, CONFIG) is None and optional_file(source, ADAPTER_CONFIG) is not None:
-        return str(_merged(source, cache, report))
+    if fetch_file(source, CONFIG) is None and fetch_file(source, ADAPTER_CONFIG) is not None:
+        return str(_write_merged(source, cache, report))
     return source
 
 
@@ -74,8 +74,8 @@ def _has_model(folder: Path) -> bool:
 
 
 def _file_error(file: Path) -> ExportError:
-    unknown = "a file, not the folder of a model", _FUNCTION.format("creates the module")
-    what, hint = next((texts for endings, texts in _FILES.items() if file.suffix.lower() in endings), unknown)
+    unknown = "a file, not the folder of a model", _HINT_FORMAT.format("creates the module")
+    what, hint = next((texts for endings, texts in _FILE_ADVICE.items() if file.suffix.lower() in endings), unknown)
     return ExportError(f"{file} is {what}", hint=hint.format(file=str(file)))
 
 
@@ -88,22 +88,22 @@ def _checkpoint(folder: Path, report: Callable[[str], None]) -> Path:
             raise ExportError(
                 f"{folder} has no {CONFIG}", hint=f"name one of its models: {some_of([*map(str, inner)])}"
             )
-        files = sorted(path for path in folder.iterdir() if any(path.suffix.lower() in ends for ends in _FILES))
+        files = sorted(path for path in folder.iterdir() if any(path.suffix.lower() in ends for ends in _FILE_ADVICE))
         if files:
             error = _file_error(files[0])
             raise ExportError(f"{folder} has no {CONFIG}, and {error.message}", hint=error.hint)
         raise ExportError(f"{folder} has no {CONFIG}", hint="name a folder that save_pretrained wrote")
     last = steps[max(steps)]
     # The Trainer records a path from its own working directory.
-    best = folder / Path(str(json_file(str(last), "trainer_state.json").get("best_model_checkpoint"))).name
+    best = folder / Path(str(fetch_json(str(last), "trainer_state.json").get("best_model_checkpoint"))).name
     chosen, why = (best, "best") if best in inner else (last, "last")
     report(f"using {chosen}, the {why} checkpoint in {folder}")
     return chosen
 
 
-def _merged(source: str, cache: Path, report: Callable[[str], None]) -> Path:
+def _write_merged(source: str, cache: Path, report: Callable[[str], None]) -> Path:
     """Write the base model of an adapter with the adapter merged into its weights, and return the folder."""
-    settings = json_file(source, ADAPTER_CONFIG)
+    settings = fetch_json(source, ADAPTER_CONFIG)
     base = _base_of(source, str(settings.get("base_model_name_or_path") or ""))
     report(f"merging the adapter {source} into its base model {base}")
     with loading(source), warnings.catch_warnings():
@@ -114,9 +114,9 @@ def _merged(source: str, cache: Path, report: Callable[[str], None]) -> Path:
         written = Path(temporary) / "model"
         model.save_pretrained(written)
         for name, places in ((PROCESSOR, (source, base)), (CARD, (base,))):
-            if file := next(filter(None, (optional_file(place, name) for place in places)), None):
+            if file := next(filter(None, (fetch_file(place, name) for place in places)), None):
                 shutil.copyfile(file, written / name)
-        if file := tokenizer_file(source) or tokenizer_file(base):
+        if file := fetch_tokenizer(source) or fetch_tokenizer(base):
             shutil.copyfile(file, written / TOKENIZER_NAME)
         # The folder stays, because adapters that are trained on this model name it as their base.
         digest = hashlib.sha256("".join(map(sha256_of, sorted(written.iterdir()))).encode()).hexdigest()
@@ -153,7 +153,8 @@ def _merge(source: str, base: str, settings: dict[str, Any]) -> Any:
     if heads and (classes := min(map(len, heads))) != config.num_labels:
         config.num_labels = classes
     recorded = (settings.get("auto_mapping") or {}).get("base_model_class")
-    name = _TASKS.get(str(settings.get("task_type"))) or recorded or next(iter(config.architectures or ()), "AutoModel")
+    auto_class = _AUTO_CLASSES.get(str(settings.get("task_type")))
+    name = auto_class or recorded or next(iter(config.architectures or ()), "AutoModel")
     model, loaded = getattr(transformers, name).from_pretrained(
         base, config=config, dtype=torch.float32, ignore_mismatched_sizes=True, output_loading_info=True
     )

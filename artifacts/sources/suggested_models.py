@@ -10,7 +10,7 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import LAYERS, SUGGESTED
+from fedbus.artifacts.manifest import LAYERS_KEY, SUGGESTED
 from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
@@ -20,7 +20,7 @@ from fedbus.data.tables.columns import width_of
 from fedbus.data.tables.schema import CategoryColumn
 from fedbus.data.tokens import BYTES
 
-HIDDEN = 128
+HIDDEN_WIDTH = 128
 """Width of the hidden layer of a model of vectors."""
 MANY_NUMBERS = 100
 """Numbers in a vector above which the learning rate is lower. AdamW moves each weight by about the rate in its first
@@ -30,7 +30,7 @@ BUCKETS = 8192
 
 
 @dataclass(frozen=True)
-class SuggestedModel(Model):
+class Suggestion(Model):
     """A model with the build options that suit it, and the reason for its choice.
 
     `train_on` is the default of runs (`ArtifactManifest.train_on`). A network with random weights needs all examples.
@@ -44,7 +44,7 @@ class SuggestedModel(Model):
     @property
     def about(self) -> dict[str, Any]:
         """Origin of the model, for the manifest."""
-        layers = {LAYERS: list(map(str, self.module))} if isinstance(self.module, nn.Sequential) else {}
+        layers = {LAYERS_KEY: list(map(str, self.module))} if isinstance(self.module, nn.Sequential) else {}
         return {**super().about, **layers, SUGGESTED: self.reason, "train_on": self.train_on}
 
 
@@ -52,7 +52,7 @@ class Perceptron(nn.Sequential):
     """A network with one hidden layer, from vectors [n, values] to outputs [n, outputs]."""
 
     def __init__(self, values: int, outputs: int) -> None:
-        super().__init__(nn.Linear(values, HIDDEN), nn.GELU(), nn.Linear(HIDDEN, outputs))
+        super().__init__(nn.Linear(values, HIDDEN_WIDTH), nn.GELU(), nn.Linear(HIDDEN_WIDTH, outputs))
 
 
 class ConvolutionalNetwork(nn.Sequential):
@@ -111,7 +111,7 @@ class TokenSequences(nn.Module):
         return logits
 
 
-def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> SuggestedModel:
+def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> Suggestion:
     """Return a model for the examples and labels of a dataset, with random weights that depend only on `seed`.
 
     Raises:
@@ -122,7 +122,7 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> SuggestedModel:
         torch.manual_seed(seed)
         if dataset.image is not None:
             size, channels = dataset.image.size, dataset.image.channels
-            model = SuggestedModel(
+            model = Suggestion(
                 ConvolutionalNetwork(size, channels, len(dataset.classes)),
                 Images(size, channels),
                 options=BuildOptions("full", "adamw", learning_rate=0.005),
@@ -133,7 +133,7 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> SuggestedModel:
             model = _text_model(dataset, dataset.tokens)
         else:
             values = dataset.values or 0
-            model = SuggestedModel(
+            model = Suggestion(
                 Perceptron(values, 1 if quantity else len(dataset.classes)),
                 Vectors(values),
                 options=BuildOptions("full", "adamw", learning_rate=_rate_for_vectors(dataset)),
@@ -141,7 +141,7 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> SuggestedModel:
             )
     named = replace(model, name=dataset.name[:100])
     labelled = with_labels(named, dataset.classes, quantity)
-    assert isinstance(labelled, SuggestedModel)
+    assert isinstance(labelled, Suggestion)
     return labelled
 
 
@@ -152,7 +152,7 @@ def _rate_for_vectors(dataset: DatasetManifest) -> float:
     return 0.05 if numbers <= MANY_NUMBERS else 0.005
 
 
-def _text_model(dataset: DatasetManifest, tokens: int) -> SuggestedModel:
+def _text_model(dataset: DatasetManifest, tokens: int) -> Suggestion:
     if dataset.vocabulary is None:
         raise ExportError(
             "fedbus suggests no language model",
@@ -160,7 +160,7 @@ def _text_model(dataset: DatasetManifest, tokens: int) -> SuggestedModel:
         )
     # A single byte has little meaning. Three are part of a word. The tokens of a tokenizer are words or parts of words.
     length = min(3, tokens) if dataset.vocabulary <= len(BYTES) else 1
-    return SuggestedModel(
+    return Suggestion(
         TokenSequences(dataset.vocabulary, length, len(dataset.classes)),
         # No token has this id, so every tokenizer can be used.
         Text(tokens, dataset.vocabulary, padding=dataset.vocabulary),

@@ -29,15 +29,15 @@ from transformers.models.auto.modeling_auto import (
 )
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import POOLING
+from fedbus.artifacts.manifest import POOLING_KEY
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.sources.declared_model import Model, Text
-from fedbus.artifacts.sources.hub import card_licence, config_of, load_pretrained, loading, tokenizer_file
+from fedbus.artifacts.sources.hub import fetch_licence, fetch_tokenizer, load_config, load_pretrained, loading
 from fedbus.artifacts.sources.image_classifier import classes_of, has_classes, saved_names, sort_head
-from fedbus.data.class_names import bounded, make_unique
+from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.tokens import BYTES, MAX_TOKENS, PADDING, TOKENIZER_NAME, Tokenizer, open_tokenizer
 
-_CLASSIFIER = "ForSequenceClassification"
+_CLASSIFIER_SUFFIX = "ForSequenceClassification"
 """End of the names of architectures that have a classification head."""
 MAX_CLASSES = 10_000
 """Largest vocabulary, in tokens. At every position of a text, a model returns one value per token of the vocabulary.
@@ -74,7 +74,7 @@ class TextClassifier:
 
 def is_text_classifier(source: str) -> bool:
     """Return whether a folder or a model on the hub is a text encoder or classifier. False if it cannot be loaded."""
-    if (config := config_of(source)) is None:
+    if (config := load_config(source)) is None:
         return False
     if _has_head(config):
         return type(config) in MODEL_FOR_SEQUENCE_CLASSIFICATION_MAPPING
@@ -117,7 +117,7 @@ def load_text_classifier(
     own = classes_of(config) if _has_head(config) else None
     if classes is None and own is None:
         raise ExportError(f"{source!r} has no classification head", hint="name the classes with --labels FILE")
-    file = tokenizer_file(source)
+    file = fetch_tokenizer(source)
     tokenizer = open_tokenizer(file)
     _check_vocabulary(source, config.vocab_size, tokenizer, is_file=file is not None)
     names = tuple(make_unique(classes or own or ()))
@@ -144,22 +144,22 @@ def load_text_classifier(
             key: value for key, value in json.loads(model.config.to_json_string()).items() if "label" not in key
         },
         "tensors": _tensor_names(module, model),
-        POOLING: pooling,
+        POOLING_KEY: pooling,
     }
     spec = TextClassifierSpec(
         architecture=type(model).__name__,
         tokens=tokens or min(longest, MAX_TOKENS),
         vocabulary=len(tokenizer.classes),
         padding=padding,
-        classes=bounded(names),
+        classes=check_name_lengths(names),
         parameters_total=1,
-        licence=card_licence(source),
+        licence=fetch_licence(source),
     )
     return TextClassifier(module.eval(), spec, Path(source).name or source, origin, file)
 
 
 def _has_head(config: Any) -> bool:
-    return any(name.endswith(_CLASSIFIER) for name in config.architectures or ())
+    return any(name.endswith(_CLASSIFIER_SUFFIX) for name in config.architectures or ())
 
 
 def _tensor_names(module: torch.nn.Module, model: PreTrainedModel) -> dict[str, str]:
@@ -262,7 +262,7 @@ def _random_texts(tokenizer: Tokenizer, length: int, generator: torch.Generator)
 
 def is_language_model(source: str) -> bool:
     """Return whether a folder or a model on the hub is a causal language model. False if it cannot be loaded."""
-    config = config_of(source)
+    config = load_config(source)
     return config is not None and type(config) in MODEL_FOR_CAUSAL_LM_MAPPING
 
 
@@ -287,13 +287,13 @@ def load_language_model(source: str, *, tokens: int) -> Model:
         )
     if tokens > (longest := getattr(config, "max_position_embeddings", tokens)):
         raise ExportError(f"windows of {tokens} tokens exceed the {longest} tokens that {source!r} supports")
-    file = tokenizer_file(source)
+    file = fetch_tokenizer(source)
     return Model(
         module=model.eval(),
         input=Text(tokens, tokenizer=file),
         classes=_token_names(source, file, config.vocab_size),
         name=Path(source).name or source,
-        licence=card_licence(source),
+        licence=fetch_licence(source),
     )
 
 

@@ -18,11 +18,11 @@ from pathlib import Path
 from textwrap import shorten
 from types import ModuleType
 
-from fedbus.artifacts.building.diagnosis import COLOURS, MAX_QUOTED, is_user_code, user_location
+from fedbus.artifacts.building.diagnosis import COLOUR_CODES, MAX_QUOTE_LENGTH, is_user_code, user_location
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.errors import FedbusError
 
-_NEEDS_GPU = re.compile(r"CUDA|NVIDIA|\bmps\b|\bMPS\b")
+_GPU_WORDS = re.compile(r"CUDA|NVIDIA|\bmps\b|\bMPS\b")
 _HINTS = {
     "weights_only": "pass weights_only=False to torch.load if you trust the file",
     "no known parent package": "add an empty file __init__.py to its folder",
@@ -149,7 +149,7 @@ def program_error(source: str, file: Path, error: BaseException) -> FedbusError:
             f"{source} ends the program{where}",
             hint="give arguments of its command line default values, or read them below if __name__ == '__main__'",
         )
-    message = shorten(COLOURS.sub("", str(error)), MAX_QUOTED, placeholder=" …")
+    message = shorten(COLOUR_CODES.sub("", str(error)), MAX_QUOTE_LENGTH, placeholder=" …")
     return ExportError(f"{source} fails{where}: {type(error).__name__}: {message}", hint=_hint(message, file, error))
 
 
@@ -160,6 +160,6 @@ def _hint(message: str, file: Path, error: BaseException) -> str:
             return f"rename {hidden.name}: Python has another module of this name"
         if isinstance(error, ModuleNotFoundError):
             return f"install the package that contains {name} beside fedbus, or copy {name}.py beside {file.name}"
-    if _NEEDS_GPU.search(message):
+    if _GPU_WORDS.search(message):
         return "artifacts are built on the CPU: leave out .cuda(), and pass map_location='cpu' to torch.load"
     return next((hint for part, hint in _HINTS.items() if part in message), "")

@@ -1,4 +1,4 @@
-"""Find the device that a person names, and tell its memory and its precision."""
+"""Open the CPU or GPU that ``--device`` names, for computing in float32 within its memory."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from fedbus.artifacts.engines.step import beside_weights
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.torch_engine.device import DeviceError, bytes_per_call, computing
-from fedbus.artifacts.torch_engine.graph import Graph, Weights
+from fedbus.artifacts.torch_engine.graph import DeviceWeights, Graph
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -53,7 +53,7 @@ class TorchEngine:
             "step": [names.LOSS, names.NEW_PARAMETERS, *([names.NEW_STATE] if self._spec.state else [])],
         }
         with beside_weights(files) as paths, computing(device):
-            weights = Weights(device, str(Path(paths["step"]).parent))
+            weights = DeviceWeights(device, str(Path(paths["step"]).parent))
             self._graphs = {
                 role: Graph(onnx.load(paths[role], load_external_data=False).graph, wanted, weights)
                 for role, wanted in outputs.items()
@@ -114,12 +114,12 @@ class TorchEngine:
             arrays = (np.stack([values[place] for place in places]) for values in (users, features, labels))
             losses += self._in_parts("step", self._advance, *arrays)
         ordered = np.zeros(len(users), np.float32)
-        ordered[np.concatenate([*alike.values()])] = _received(torch.cat(losses))
+        ordered[np.concatenate([*alike.values()])] = _copy_to_host(torch.cat(losses))
         return ordered
 
     def parameters(self) -> Floats:
         """Return a copy of the parameters of all users, float32 [users, trainable_count]."""
-        return _received(self._own[names.PARAMETERS])
+        return _copy_to_host(self._own[names.PARAMETERS])
 
     def set_parameters(self, parameters: Floats) -> None:
         """Replace the parameters of all users by a copy of these, float32 [users, trainable_count]."""
@@ -145,7 +145,7 @@ class TorchEngine:
 
     def _forward(self, role: str, name: str, examples: Floats, others: Mapping[str, Tensor]) -> Floats:
         def run(part: Floats) -> Floats:
-            return _received(self._graphs[role]({name: self._sent(part), **others})[0])
+            return _copy_to_host(self._graphs[role]({name: self._sent(part), **others})[0])
 
         return np.concatenate(self._in_parts(role, run, examples))
 
@@ -174,6 +174,6 @@ def _tensor(values: NDArray[Any]) -> Tensor:
     return torch.from_numpy(np.require(values, requirements=("C", "W")))
 
 
-def _received(values: Tensor) -> Floats:
+def _copy_to_host(values: Tensor) -> Floats:
     """Wait for the device, and return a copy of its values."""
     return values.to("cpu", copy=True).numpy()

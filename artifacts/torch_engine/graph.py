@@ -31,7 +31,7 @@ class OperatorUnknownError(FedbusError):
     code = "operator_unknown"
 
 
-class Weights:
+class DeviceWeights:
     """The frozen tensors of a model on a device. Graphs that contain the same tensor share it."""
 
     def __init__(self, device: torch.device, folder: str) -> None:
@@ -53,7 +53,7 @@ class Weights:
         return tensor.to(type_on(self.device, tensor.dtype)).to(self.device)
 
 
-class _Node(NamedTuple):
+class _Operator(NamedTuple):
     """An operator whose function has its attributes. An input that is left out has an empty name."""
 
     kind: str
@@ -62,10 +62,10 @@ class _Node(NamedTuple):
     output: tuple[str, ...]
 
 
-class _Call(NamedTuple):
+class _BoundOperator(NamedTuple):
     """An operator with its constant arguments, the names of its other arguments, and the values to free after it."""
 
-    node: _Node
+    node: _Operator
     constants: list[Any]
     variables: dict[int, str]
     finished: list[str]
@@ -86,16 +86,16 @@ class Graph:
         OperatorUnknownError: the graph has an operator or an attribute that ``operators.py`` does not have.
     """
 
-    def __init__(self, graph: GraphProto, outputs: Sequence[str], weights: Weights) -> None:
+    def __init__(self, graph: GraphProto, outputs: Sequence[str], weights: DeviceWeights) -> None:
         if unknown := sorted(set(_unknown_operators(graph))):
-            raise _refusal(", ".join(unknown))
+            raise _operator_error(", ".join(unknown))
         self._outputs, self._weights = outputs, weights
         known = {tensor.name: weights.load(tensor) for tensor in graph.initializer}
         nodes = needed_nodes([_read(node, weights) for node in graph.node], outputs)
         self._nodes = [node for node in nodes if not self._fold(node, known)]
         self._last_use = {name: node for node in self._nodes for name in node.input if name and name not in outputs}
         self._known = {name: value for name, value in known.items() if name in self._last_use}
-        self._plans: dict[tuple[torch.Size, ...], list[_Call]] = {}
+        self._plans: dict[tuple[torch.Size, ...], list[_BoundOperator]] = {}
 
     def __call__(self, inputs: Mapping[str, Tensor]) -> list[Tensor]:
         """Return the outputs. The inputs are on the device, and have the same order in each call."""
@@ -109,9 +109,9 @@ class Graph:
             self._plans[shapes] = self._run_first(values)
         return [values[name] for name in self._outputs]
 
-    def _run_first(self, values: dict[str, Tensor]) -> list[_Call]:
+    def _run_first(self, values: dict[str, Tensor]) -> list[_BoundOperator]:
         """Add the outputs to the values, and return the calls that compute them for other inputs of these shapes."""
-        known, plan = dict(self._known), list[_Call]()
+        known, plan = dict(self._known), list[_BoundOperator]()
         for node in self._nodes:
             if node.kind == "Shape" and node.input[0] in values:
                 known[node.output[0]] = node.function(values[node.input[0]])
@@ -124,7 +124,7 @@ class Graph:
                     plan[-1].finished.append(name)
         return plan
 
-    def _fold(self, node: _Node, known: dict[str, Tensor]) -> bool:
+    def _fold(self, node: _Operator, known: dict[str, Tensor]) -> bool:
         """Add the results of an operator to the known values if all its inputs are known, and return whether so."""
         given = [name for name in node.input if name]
         if any(name not in known for name in given):
@@ -132,25 +132,25 @@ class Graph:
         self._bind(node, known, on_device=not all(known[name].is_cpu for name in given)).run(known)
         return True
 
-    def _bind(self, node: _Node, known: Mapping[str, Tensor], *, on_device: bool) -> _Call:
+    def _bind(self, node: _Operator, known: Mapping[str, Tensor], *, on_device: bool) -> _BoundOperator:
         constants: list[Any] = [known.get(name) for name in node.input]
         variables = {position: name for position, name in enumerate(node.input) if name and name not in known}
         plain = PLAIN_INPUTS.get(node.kind, ())
         if variables.keys() & plain:
-            raise _refusal(f"{node.kind} with sizes that depend on the examples")
+            raise _operator_error(f"{node.kind} with sizes that depend on the examples")
         for position, value in enumerate(constants):
             if value is not None and position in plain:
                 constants[position] = value.tolist()
             elif value is not None and on_device:
                 constants[position] = self._weights.moved(value)
-        return _Call(node, constants, variables, [])
+        return _BoundOperator(node, constants, variables, [])
 
 
-def _expands_floats(node: _Node, known: Mapping[str, Tensor]) -> bool:
+def _expands_floats(node: _Operator, known: Mapping[str, Tensor]) -> bool:
     return node.kind == "Expand" and node.input[0] in known and known[node.input[0]].is_floating_point()
 
 
-def _refusal(operators: str) -> OperatorUnknownError:
+def _operator_error(operators: str) -> OperatorUnknownError:
     return OperatorUnknownError(
         f"the engine torch cannot compute these operators of the model: {operators}",
         hint="omit --engine and --device to simulate with onnxruntime",
@@ -179,7 +179,7 @@ def _unknown_operators(graph: GraphProto) -> Iterator[str]:
             yield from (f"{kind} with {name}" for name in settings if name not in taken)
 
 
-def _read(node: NodeProto, weights: Weights) -> _Node:
+def _read(node: NodeProto, weights: DeviceWeights) -> _Operator:
     settings: dict[str, Any] = {
         name: weights.load(value) if isinstance(value, TensorProto) else value
         for name, value in _settings(node).items()
@@ -188,15 +188,17 @@ def _read(node: NodeProto, weights: Weights) -> _Node:
     if node.op_type == "Constant":
         ((name, value),) = settings.items()
         numbers = None if name == "value" else np.array(value, np.float32 if "float" in name else np.int64)
-        return _Node("Constant", lambda: value if numbers is None else torch.from_numpy(numbers), (), (*node.output,))
+        return _Operator(
+            "Constant", lambda: value if numbers is None else torch.from_numpy(numbers), (), (*node.output,)
+        )
     if node.op_type == "Scan":
         body = settings.pop("body")
         own = {value.name for value in (*body.input, *body.initializer)} | {n for i in body.node for n in i.output}
         outer = sorted({name for inner in body.node for name in inner.input if name} - own)
         step = Graph(body, [value.name for value in body.output], weights)
         function = partial(_scan, step, [*outer, *(value.name for value in body.input)], len(outer), **settings)
-        return _Node("Scan", function, (*outer, *inputs), tuple(node.output))
-    return _Node(node.op_type, partial(OPERATORS[node.op_type], **settings), inputs, tuple(node.output))
+        return _Operator("Scan", function, (*outer, *inputs), tuple(node.output))
+    return _Operator(node.op_type, partial(OPERATORS[node.op_type], **settings), inputs, tuple(node.output))
 
 
 def _scan(

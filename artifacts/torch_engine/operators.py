@@ -186,10 +186,10 @@ def _dequantize(x: Tensor, scale: Tensor, zero: Tensor | None = None, *, axis: i
     return (x.float() if zero is None else x.float() - _along(zero, x, axis)) * _along(scale, x, axis)
 
 
-_SAME_NAME = "Abs Add Atan Ceil Cos Erf Exp Floor Greater IsNaN Less Log MatMul Mul Neg Reciprocal Relu Round"
-_SAME_NAME += " Sigmoid Sign Sin Sqrt Sub Tanh Where"
+_TORCH_NAMESAKES = "Abs Add Atan Ceil Cos Erf Exp Floor Greater IsNaN Less Log MatMul Mul Neg Reciprocal Relu Round"
+_TORCH_NAMESAKES += " Sigmoid Sign Sin Sqrt Sub Tanh Where"
 OPERATORS: dict[str, Callable[..., Any]] = {
-    **{name: getattr(torch, name.lower()) for name in _SAME_NAME.split()},
+    **{name: getattr(torch, name.lower()) for name in _TORCH_NAMESAKES.split()},
     **{name: getattr(torch, f"logical_{name.lower()}") for name in ("And", "Not", "Or", "Xor")},
     **{name: getattr(nn, name.lower()) for name in ("Celu", "Elu", "HardSwish", "Mish", "Selu", "Softplus")},
     **{name: partial(_reduce, function) for name, function in _REDUCTIONS.items()},

@@ -1,4 +1,4 @@
-"""Reach a broker: wait for the first connection, explain a refusal, check the version, and find the broker again.
+"""Reach a broker that fedbus can use, for the first connection and after a lost one.
 
 After a lost connection, the broker may come back on another port, with other logins, or without the events that it had.
 """
@@ -20,8 +20,8 @@ from nats.aio.client import Client
 from nats.js.api import StreamInfo
 from nats.js.errors import APIError
 
-from fedbus.bus.broker.nats_client import NatsClient, TlsMissingError, reason, refusal
-from fedbus.bus.broker.permissions import may_be_unknown
+from fedbus.bus.broker.nats_client import NatsClient, TlsMissingError, error_text, refusal_hint
+from fedbus.bus.broker.permissions import unknown_role_hint
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError, ServerTooOldError
 from fedbus.bus.process.logs import REMIND_S, ThrottledLog
@@ -34,12 +34,12 @@ from the others first."""
 _PAUSE_S = 0.1
 """Seconds between checks of the event stream."""
 log = logging.getLogger(__name__)
-OLDEST = (2, 10, 0)
+OLDEST_VERSION = (2, 10, 0)
 """The oldest version that completes a run."""
-RELIABLE = (2, 12, 5)
+RELIABLE_VERSION = (2, 12, 5)
 """The oldest version that passes ``tests/broker/bus``. Servers before 2.12 lack atomic batches, and those before 2.11
 batched direct get. Earlier releases of 2.12 can stall if objects or consumers are deleted while they are in use."""
-UPGRADE = f"upgrade it to {'.'.join(map(str, RELIABLE))} or later, or use the bundled one: `fedbus broker`"
+UPGRADE = f"upgrade it to {'.'.join(map(str, RELIABLE_VERSION))} or later, or use the bundled one: `fedbus broker`"
 
 
 class Connector:
@@ -107,14 +107,14 @@ class Connector:
                     hint="set NATS_URL to the port for clients, usually 4222; 8222 is usually nats-server's monitoring",
                 ) from None
             raise BrokerUnavailableError(
-                f"no broker at {address} within {wait_s:g} s: {reason(self._last_error)}",
+                f"no broker at {address} within {wait_s:g} s: {error_text(self._last_error)}",
                 hint="start one with `fedbus up`, or set NATS_URL to its address",
             ) from None
         except (nats.errors.Error, ValueError, OSError) as error:
             # The text of the error may contain an address with a login, or credentials.
             raise BrokerUnavailableError(
                 f"cannot connect to {address}: {type(error).__name__}",
-                hint=refusal(error) or "check that NATS_URL is nats://HOST:PORT, and the file of NATS_CREDS",
+                hint=refusal_hint(error) or "check that NATS_URL is nats://HOST:PORT, and the file of NATS_CREDS",
             ) from None
         finally:
             if not self._nc.is_connected:
@@ -141,14 +141,14 @@ class Connector:
     async def _wait_for_next_report(self, connecting: asyncio.Task[None]) -> None:
         """Wait until it is time to report the reason again, or until the connection is refused or open."""
         for _ in range(int(REMIND_S / 0.25)):
-            if connecting.done() or refusal(self._last_error):
+            if connecting.done() or refusal_hint(self._last_error):
                 return
             await asyncio.wait({connecting}, timeout=0.25)
 
     def _waiting_reason(self) -> str:
         if self._lacks_greeting():
             return "it sends no greeting, so it may not be a NATS server"
-        return reason(self._last_error)
+        return error_text(self._last_error)
 
     def _lacks_greeting(self) -> bool:
         """Return whether a server accepts connections and sends no greeting."""
@@ -158,12 +158,12 @@ class Connector:
     def _raise_if_refused(self) -> None:
         if isinstance(self._last_error, TlsMissingError):
             raise BrokerUnavailableError(
-                f"cannot connect to {self._settings.place}: {self._last_error}", hint=refusal(self._last_error)
+                f"cannot connect to {self._settings.place}: {self._last_error}", hint=refusal_hint(self._last_error)
             )
-        if hint := refusal(self._last_error):
+        if hint := refusal_hint(self._last_error):
             raise BrokerUnavailableError(
-                f"the broker at {self._settings.place} refuses the connection: {reason(self._last_error)}",
-                hint=may_be_unknown(self._settings) + hint,
+                f"the broker at {self._settings.place} refuses the connection: {error_text(self._last_error)}",
+                hint=unknown_role_hint(self._settings) + hint,
             )
 
 
@@ -207,9 +207,9 @@ class BrokerLocator:
         except (ValueError, nats.errors.Error) as wrong:
             # The text of the error may contain a login.
             self._waiting_log.waits(f"cannot use the new settings of the broker: {type(wrong).__name__}")
-        hint = refusal(error)
+        hint = refusal_hint(error)
         refusing = "but" if isinstance(error, TlsMissingError) else "which refuses:"
-        refused = f", {refusing} {reason(error)}; {hint}" if hint else ""
+        refused = f", {refusing} {error_text(error)}; {hint}" if hint else ""
         self._waiting_log.waits(f"lost the broker; reconnecting to {self.settings.place}{refused}")
 
     def reconnected(self) -> None:
@@ -246,13 +246,14 @@ def check_server_version(text: str, place: str) -> str:
         place: address or path of the server, for the message.
 
     Raises:
-        ServerTooOldError: the version is older than ``OLDEST``. A text without a version is accepted.
+        ServerTooOldError: the version is older than ``OLDEST_VERSION``. A text without a version is accepted.
     """
     found = re.search(r"(\d+)\.(\d+)\.(\d+)", text)
-    if found is None or (version := tuple(map(int, found.groups()))) >= RELIABLE:
+    if found is None or (version := tuple(map(int, found.groups()))) >= RELIABLE_VERSION:
         return ""
-    if version < OLDEST:
+    if version < OLDEST_VERSION:
         raise ServerTooOldError(
-            f"nats-server {found[0]} at {place} is too old, fedbus needs {OLDEST[0]}.{OLDEST[1]}", hint=UPGRADE
+            f"nats-server {found[0]} at {place} is too old, fedbus needs {OLDEST_VERSION[0]}.{OLDEST_VERSION[1]}",
+            hint=UPGRADE,
         )
     return f"nats-server {found[0]} at {place} completes runs, but agents can stall with it after a fault"

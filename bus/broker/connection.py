@@ -1,4 +1,4 @@
-"""A connection to the broker that waits for it, reconnects, repeats requests and explains failures."""
+"""Keep a connection to the broker: wait for it, reconnect, and repeat the requests that an outage interrupts."""
 
 from __future__ import annotations
 
@@ -27,25 +27,25 @@ from fedbus.bus.broker.nats_client import (
     best_effort,
     cancellable,
     current_attempt,
+    error_text,
     is_outage,
-    reason,
-    refusal,
+    refusal_hint,
 )
-from fedbus.bus.broker.permissions import is_own_inbox, outdated, should_allow
+from fedbus.bus.broker.permissions import is_own_inbox, outdated_error, should_allow
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 T = TypeVar("T")
-SILENT_S = 5.0
+MAX_SILENCE_S = 5.0
 """Seconds without a reply after which another broker is tried. This one may be cut off from the cluster."""
 _FIRST_RETRY_S, _LAST_RETRY_S = 0.05, 1.0
 """Shortest and longest pause before a request is repeated, in seconds. It doubles after each attempt."""
-_DENIED = re.compile(r'permissions violation for (publish|subscription) to "([^"]+)"', re.IGNORECASE)
+_DENIAL = re.compile(r'permissions violation for (publish|subscription) to "([^"]+)"', re.IGNORECASE)
 log = logging.getLogger(__name__)
 
 
-def if_last(sequence: int) -> dict[str, str]:
+def if_last_header(sequence: int) -> dict[str, str]:
     """Return the header with which the broker stores a message only if its subject's last one has this sequence.
 
     With 0, the subject must be unused. The dict is always new, because nats-py modifies it.
@@ -195,7 +195,7 @@ class BrokerConnection:
                     raise self.denial(current.denied) from None
                 if delay >= _LAST_RETRY_S and not warned:
                     warned = True
-                    log.warning("the broker does not reply (%s); retrying", reason(error))
+                    log.warning("the broker does not reply (%s); retrying", error_text(error))
             except nats.errors.ConnectionClosedError:
                 if self.nc.is_closed:
                     await self.connected()
@@ -212,12 +212,12 @@ class BrokerConnection:
     def denial(self, subject: str) -> PermissionDeniedError | BrokerOutdatedError:
         """Return the error for a subject that the broker does not allow this login to publish on."""
         if should_allow(self.user, subject):
-            return outdated(self.settings.place)
+            return outdated_error(self.settings.place)
         hint = "log in to the broker as a role with this permission"
         return PermissionDeniedError(f"this login may not publish on {subject}", hint=hint)
 
     async def _switch_if_silent(self, failing_since: float) -> None:
-        """Connect to another broker of the cluster if this one has not replied for ``SILENT_S`` seconds.
+        """Connect to another broker of the cluster if this one has not replied for ``MAX_SILENCE_S`` seconds.
 
         A broker that is cut off still replies to some requests. So it also counts as silent if the calling request
         has failed on this connection since ``failing_since``, whatever became of other requests.
@@ -226,7 +226,7 @@ class BrokerConnection:
         if self._silent_since is None:
             self._silent_since = now
         since = min(self._silent_since, failing_since)
-        if now - since > SILENT_S and len(self.nc.servers) > 1 and self.nc.is_connected:
+        if now - since > MAX_SILENCE_S and len(self.nc.servers) > 1 and self.nc.is_connected:
             log.warning("this broker does not reply; trying another one")
             self._silent_since = None
             await self.nc.force_reconnect()
@@ -291,7 +291,9 @@ class BrokerConnection:
         """
         try:
             ack = await self.persist(
-                lambda: self.js.publish(subject, body, stream=stream, headers=if_last(replaces) | (headers or {}))
+                lambda: self.js.publish(
+                    subject, body, stream=stream, headers=if_last_header(replaces) | (headers or {})
+                )
             )
         except nats.js.errors.APIError as error:
             if error.err_code != WRONG_LAST_SEQUENCE:
@@ -314,18 +316,18 @@ class BrokerConnection:
 
     async def _on_error(self, error: Exception) -> None:
         self._connector.record_error(error)
-        if denied := _DENIED.search(str(error)):
+        if denied := _DENIAL.search(str(error)):
             # nats-py 2.16 converts the error to lower case.
             subject = denied[2].lower()
             if denied[1].lower() == "subscription":
                 if is_own_inbox(self.user, subject):
                     # Replies could never arrive.
-                    self._fail(outdated(self.settings.place))
+                    self._fail(outdated_error(self.settings.place))
                 return
             for attempt in self._attempts:
                 attempt.denied = next((name for name in attempt.subjects if name.lower() == subject), attempt.denied)
             self.on_denied(subject)
-        log.debug("broker: %s %s", reason(error), refusal(error))
+        log.debug("broker: %s %s", error_text(error), refusal_hint(error))
         if self.losses and not self._up.is_set():
             self._locator.update(self.nc, error)
 
@@ -366,8 +368,8 @@ class BrokerConnection:
     async def _on_closed(self) -> None:
         self._fail(
             BrokerUnavailableError(
-                f"the connection to the broker is closed: {reason(self.nc.last_error)}",
-                hint=refusal(self.nc.last_error) or "restart the agent",
+                f"the connection to the broker is closed: {error_text(self.nc.last_error)}",
+                hint=refusal_hint(self.nc.last_error) or "restart the agent",
             )
         )
 

@@ -119,7 +119,7 @@ async def read_stored(
             # Status 204 ends a batch. Status 404 means that the replica has no further message.
             status = (end.headers or {}).get("Status") if end else None
             if status == "404" or (end and status == "204" and (end.headers or {})["Nats-Num-Pending"] == "0"):
-                ahead = await _next_at_leader(connection, stream, subject, start)
+                ahead = await _read_next_at_leader(connection, stream, subject, start)
                 if ahead is None:
                     return
                 start = ahead.sequence + 1
@@ -160,12 +160,14 @@ async def read_at_leader(
 
     This takes one round trip for each message, and works even if a replica has lost some.
     """
-    while (message := await _next_at_leader(connection, stream, subject, start)) is not None:
+    while (message := await _read_next_at_leader(connection, stream, subject, start)) is not None:
         start = message.sequence + 1
         yield message
 
 
-async def _next_at_leader(connection: BrokerConnection, stream: str, subject: str, start: int) -> DirectMessage | None:
+async def _read_next_at_leader(
+    connection: BrokerConnection, stream: str, subject: str, start: int
+) -> DirectMessage | None:
     """Return the first message on ``subject`` from sequence ``start`` on, from the stream's leader."""
     if (message := await connection.next_message(stream, subject, start)) is None:
         return None
@@ -197,7 +199,7 @@ async def stream_state(connection: BrokerConnection, stream: str, filter_: str) 
     subjects: dict[str, int] = {}
     while True:
         request = json.dumps({"subjects_filter": filter_, "offset": len(subjects)}).encode()
-        info = await connection.persist(partial(_stream_info, connection, stream, request))
+        info = await connection.persist(partial(_read_stream_info, connection, stream, request))
         page = info["state"].get("subjects") or {}
         subjects |= page
         if not page or len(subjects) >= info.get("total", 0):
@@ -205,14 +207,14 @@ async def stream_state(connection: BrokerConnection, stream: str, filter_: str) 
             return StreamState(subjects, state["first_seq"], state["last_seq"], datetime.fromisoformat(info["ts"]))
 
 
-async def lost_sequences(connection: BrokerConnection, stream: str) -> list[int]:
+async def find_lost_sequences(connection: BrokerConnection, stream: str) -> list[int]:
     """Return the sequences that are missing in the stream, in order, as its leader reports them."""
     request = json.dumps({"deleted_details": True}).encode()
-    info = await connection.persist(partial(_stream_info, connection, stream, request))
+    info = await connection.persist(partial(_read_stream_info, connection, stream, request))
     return sorted(info["state"].get("deleted") or [])
 
 
-async def _stream_info(connection: BrokerConnection, stream: str, request: bytes) -> dict[str, Any]:
+async def _read_stream_info(connection: BrokerConnection, stream: str, request: bytes) -> dict[str, Any]:
     """Return the broker's full description of a stream. nats-py 2.16 leaves out parts of it."""
     answer = json.loads((await connection.nc.request(f"$JS.API.STREAM.INFO.{stream}", request, timeout=5)).data)
     if "error" in answer:

@@ -28,11 +28,11 @@ BEST_EFFORT_S = 0.4
 _HEADER = re.compile(rb"(?m)^([!-9;-~]+)[ \t]*:[ \t]*([^\r\n]*)")
 WRONG_LAST_SEQUENCE = 10071
 """JetStream's error code for a conditional message whose subject has another last sequence than expected."""
-NO_JETSTREAM = frozenset({10039, 10076})
+NO_JETSTREAM_CODES = frozenset({10039, 10076})
 """JetStream's error codes for an account or a server without JetStream."""
-STILL_DELETED = frozenset({10012, 10149})
+DELETING_CODES = frozenset({10012, 10149})
 """JetStream's error codes for a new consumer while another one of the same name is being deleted."""
-_UNDECIDED = frozenset({10005, 10006, 10007, 10008, 10041, 10118, 10119, 10158, 10164})
+_UNDECIDED_CODES = frozenset({10005, 10006, 10007, 10008, 10041, 10118, 10119, 10158, 10164})
 """JetStream's error codes for a request that the cluster cannot decide yet. It has no leader or too few nodes, or
 another message with the same subject (10164) or id (10158) is in progress and may still fail."""
 OUTAGES = (
@@ -237,10 +237,11 @@ class Inboxes:
 
 def is_outage(error: Exception) -> bool:
     """Return whether the error only means that the broker cannot reply now."""
-    return isinstance(error, OUTAGES) or (isinstance(error, nats.js.errors.APIError) and error.err_code in _UNDECIDED)
+    is_undecided = isinstance(error, nats.js.errors.APIError) and error.err_code in _UNDECIDED_CODES
+    return is_undecided or isinstance(error, OUTAGES)
 
 
-def refusal(error: Exception | None) -> str:
+def refusal_hint(error: Exception | None) -> str:
     """Return what to do about an error that waiting does not solve, or an empty string."""
     if isinstance(error, TlsMissingError):
         return "give the server a certificate (tls { cert_file, key_file }), or begin NATS_URL with nats://"
@@ -258,7 +259,7 @@ def refusal(error: Exception | None) -> str:
     return ""
 
 
-def reason(error: Exception | None) -> str:
+def error_text(error: Exception | None) -> str:
     """Return a short description of an error, for log lines and messages. ``None`` stands for a missing reply."""
     if isinstance(error, nats.js.errors.APIError):
         return error.description or "no reply from JetStream"

@@ -1,4 +1,4 @@
-"""NATS permissions for each role, so that a compromised agent cannot act as another one.
+"""Derive the NATS permissions of each role, so that a compromised agent cannot act as another one.
 
 - An agent may publish only the messages whose classes name its role (``fedbus.bus.schemas.payload``), and dead letters
   only for malformed messages and for events of its own consumer. Edge sites may publish them for any consumer.
@@ -31,7 +31,7 @@ from fedbus.bus.schemas.subjects import (
     ALL_TOKENS,
     EVENT_STREAM,
     EVENTS,
-    LINK_ONLY,
+    LINK_SUBJECT,
     dlq_filter,
     filter_of,
     flood_subject,
@@ -39,7 +39,7 @@ from fedbus.bus.schemas.subjects import (
 )
 
 _API = "$JS.API"
-_SHARED = (
+_SHARED_SUBJECTS = (
     f"{_API}.STREAM.INFO.*",
     # The consumer's name is either a reader's random one (``fedbus.bus.stream.event_reader``) or that of the role.
     f"{_API}.CONSUMER.CREATE.{EVENT_STREAM}.>",
@@ -86,7 +86,7 @@ _TOKEN_READING = (
     *(f"{_API}.DIRECT.GET.{TOKEN_STREAM}{rest}" for rest in ("", ".>")),
     f"{_API}.STREAM.MSG.GET.{TOKEN_STREAM}",
 )
-_FOR_OPERATOR = (
+_OPERATOR_SUBJECTS = (
     ALL_TOKENS,
     *_TOKEN_READING,
     *(f"{_API}.STREAM.{verb}.*" for verb in ("CREATE", "UPDATE")),
@@ -97,25 +97,25 @@ _FOR_OPERATOR = (
     # To remove a dead letter from the list without handling it.
     dlq_filter("handled"),
 )
-_FOR_COLLECTOR = (ALL_DELETIONS, f"{_API}.STREAM.PURGE.{OBJECT_STREAM}")
+_COLLECTOR_SUBJECTS = (ALL_DELETIONS, f"{_API}.STREAM.PURGE.{OBJECT_STREAM}")
 _ADDED_ROLES = (SITE, GC)
 """Roles that the first version did not have. Its brokers refuse their logins."""
 
 
 def may_publish(role: str) -> list[str]:
-    """Return the subjects, with wildcards, that ``role`` may publish on, except those in ``may_not_publish``."""
-    subjects = [*_own_messages(role), *_SHARED, *_own_consumers(role), f"$O.{BUCKET}.C.{role}.>"]
+    """Return the subjects, with wildcards, that ``role`` may publish on, except those in ``denied_subjects``."""
+    subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_own_consumers(role), f"$O.{BUCKET}.C.{role}.>"]
     if role == GATEWAY:
         subjects += _TOKEN_READING
     if role == OPERATOR:
-        subjects += _FOR_OPERATOR
+        subjects += _OPERATOR_SUBJECTS
     if role == GC:
-        subjects += _FOR_COLLECTOR
-    # Nothing is published on ``LINK_ONLY``. It makes the broker of a site forward events to the hub.
-    return [*map_to_hub_domain(subjects), LINK_ONLY] if role == SITE else subjects
+        subjects += _COLLECTOR_SUBJECTS
+    # Nothing is published on ``LINK_SUBJECT``. It makes the broker of a site forward events to the hub.
+    return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == SITE else subjects
 
 
-def may_not_publish(role: str) -> list[str]:
+def denied_subjects(role: str) -> list[str]:
     """Return the subjects that are denied to ``role``, mainly those of other roles' durable consumers.
 
     Creating a consumer of the same name would change it, and pulling from it would take away its events.
@@ -134,7 +134,7 @@ def may_not_publish(role: str) -> list[str]:
             f"$JS.ACK.{stream}.{other}.>",
         )
     ]
-    return [*map_to_hub_domain(subjects), LINK_ONLY] if role == SITE else subjects
+    return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == SITE else subjects
 
 
 def _own_messages(role: str) -> list[str]:
@@ -149,7 +149,7 @@ def _own_consumers(role: str) -> list[str]:
     """Return the subjects with which a role's workers share events, write dead letters and handle retries.
 
     The consumers of edge sites have names that the broker's config cannot list, so the subjects for sites have a
-    wildcard in place of the name. ``may_not_publish`` excludes the consumers of other roles.
+    wildcard in place of the name. ``denied_subjects`` excludes the consumers of other roles.
     """
     name = "*" if role == SITE else role
     return [
@@ -164,7 +164,7 @@ def _own_consumers(role: str) -> list[str]:
     ]
 
 
-def may_subscribe(role: str) -> list[str]:
+def readable_subjects(role: str) -> list[str]:
     """Return the subjects, with wildcards, that ``role`` may subscribe to."""
     subjects = [f"{inbox_prefix(role)}.>", *(filter_of(message) for message in live_messages())]
     # Agents read events through consumers. The operator's own programs may also subscribe to them.
@@ -195,8 +195,8 @@ def _users(passwords: Mapping[str, str]) -> list[dict[str, object]]:
             "user": role,
             "password": passwords[role],
             "permissions": {
-                "publish": {"allow": may_publish(role), "deny": may_not_publish(role)},
-                "subscribe": {"allow": may_subscribe(role)},
+                "publish": {"allow": may_publish(role), "deny": denied_subjects(role)},
+                "subscribe": {"allow": readable_subjects(role)},
             },
         }
         for role in roles()
@@ -206,7 +206,7 @@ def _users(passwords: Mapping[str, str]) -> list[dict[str, object]]:
 # Brokers that still have the logins and permissions of an earlier version
 
 
-def outdated(address: str) -> BrokerOutdatedError:
+def outdated_error(address: str) -> BrokerOutdatedError:
     """Return the error for a broker at ``address`` that refuses what this version's permissions allow."""
     return BrokerOutdatedError(
         f"the broker at {address} runs with the logins of an earlier version",
@@ -218,7 +218,7 @@ def should_allow(role: str | None, subject: str) -> bool:
     """Return whether this version's permissions let ``role`` publish on ``subject``."""
     if role is None or not _is_role(role):
         return False
-    return _matches_any(may_publish(role), subject) and not _matches_any(may_not_publish(role), subject)
+    return _matches_any(may_publish(role), subject) and not _matches_any(denied_subjects(role), subject)
 
 
 def is_own_inbox(role: str | None, subject: str) -> bool:
@@ -226,7 +226,7 @@ def is_own_inbox(role: str | None, subject: str) -> bool:
     return role is not None and _is_role(role) and subject.startswith(f"{inbox_prefix(role)}.".lower())
 
 
-def may_be_unknown(settings: BusSettings) -> str:
+def unknown_role_hint(settings: BusSettings) -> str:
     """Return the beginning of a hint if the broker may be too old to have this login, or an empty string."""
     if settings.user not in _ADDED_ROLES:
         return ""

@@ -35,7 +35,7 @@ class PublishAck:
 class Message:
     """A message to publish.
 
-    ``headers`` may contain conditions for storing it, such as ``connection.if_last``.
+    ``headers`` may contain conditions for storing it, such as ``connection.if_last_header``.
     """
 
     subject: str

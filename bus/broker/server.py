@@ -28,7 +28,7 @@ from fedbus.bus.process.files import remove_half_written, try_lock, write_privat
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.payload import OPERATOR
 
-READY_S = 20.0
+START_TIMEOUT_S = 20.0
 """Seconds for a broker to start. It checks its stored data first."""
 STOP_S = 10.0
 """Seconds for a broker to stop after SIGTERM, before it is killed."""
@@ -152,7 +152,7 @@ async def embedded_server(
         # JSON strings are also valid in nats-server's config format.
         blocks = authorization(passwords) if passwords else f"authorization {{ token: {json.dumps(token)} }}\n"
         blocks += (member.config(host) if member else "") + (hub_config(*sites) if sites else "")
-        blocks += site_config(hubs) if hubs else _jetstream(store, domain=DOMAIN if sites else "")
+        blocks += site_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if sites else "")
         config = _write_config(
             store, host, port, blocks, member.name if member else f"site-{secrets.token_hex(4)}" if hubs else "fedbus"
         )
@@ -242,7 +242,7 @@ logfile_max_num: 2
     return config
 
 
-def _jetstream(store: Path, *, domain: str) -> str:
+def _jetstream_config(store: Path, *, domain: str) -> str:
     block = {"store_dir": str(store.resolve()), "sync_interval": "always", **({"domain": domain} if domain else {})}
     return f"jetstream: {json.dumps(block)}\n"
 
@@ -282,7 +282,7 @@ async def _wait_until_ready(process: asyncio.subprocess.Process, store: Path) ->
     """Wait until the broker accepts clients, and return its port."""
     ports = store / f"nats-server_{process.pid}.ports"
     try:
-        async with asyncio.timeout(READY_S):
+        async with asyncio.timeout(START_TIMEOUT_S):
             while process.returncode is None:
                 with contextlib.suppress(FileNotFoundError, json.JSONDecodeError, OSError):
                     host, port = _address(ports)
@@ -292,8 +292,8 @@ async def _wait_until_ready(process: asyncio.subprocess.Process, store: Path) ->
                 await asyncio.sleep(_POLL_S)
             why = f"ended with code {process.returncode}"
     except TimeoutError:
-        why = f"was not ready within {READY_S:.0f} s{_unrestored_streams(store)}"
-    raise ServerStartError(f"nats-server {why}\n{_tail(store)}", hint=f"its log is {_log_of(store)}")
+        why = f"was not ready within {START_TIMEOUT_S:.0f} s{_describe_unrestored(store)}"
+    raise ServerStartError(f"nats-server {why}\n{_read_log_end(store)}", hint=f"its log is {_log_of(store)}")
 
 
 def _address(ports: Path) -> tuple[str, int]:
@@ -301,7 +301,7 @@ def _address(ports: Path) -> tuple[str, int]:
     return host.strip("[]"), int(port)
 
 
-def _unrestored_streams(store: Path) -> str:
+def _describe_unrestored(store: Path) -> str:
     """Name the streams that the broker is still restoring, for a message. With damaged files it may never finish."""
     log = _log_of(store).read_text(errors="replace") if _log_of(store).exists() else ""
     begun = re.findall(r"Starting restore for stream '\S+ > (\S+)'", log)
@@ -310,7 +310,7 @@ def _unrestored_streams(store: Path) -> str:
     return f": it is still restoring {', '.join(left)}, whose files may be damaged" if left else ""
 
 
-def _tail(store: Path, lines: int = 8) -> str:
+def _read_log_end(store: Path, lines: int = 8) -> str:
     texts = [path.read_text(errors="replace") for path in (_log_of(store), store / "nats-server.err") if path.exists()]
     return "\n".join("".join(texts).splitlines()[-lines:])
 

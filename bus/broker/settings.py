@@ -1,4 +1,4 @@
-"""The address and login of the broker, from environment variables."""
+"""Read the address and login of the broker from environment variables."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ DEFAULT_BROKER_PORT = 4222
 DEFAULT_URL = f"nats://127.0.0.1:{DEFAULT_BROKER_PORT}"
 SCHEMES = ("nats", "tls", "ws", "wss")
 """URL schemes that nats-py supports. The last two need the package aiohttp."""
-CREDENTIALS = (b"BEGIN NATS USER JWT", b"BEGIN USER NKEY SEED")
+CREDENTIAL_MARKS = (b"BEGIN NATS USER JWT", b"BEGIN USER NKEY SEED")
 """Marks of the two parts of a credentials file."""
 REPLICAS = (1, 3, 5)
 """Valid numbers of replicas for a stream. An even number tolerates no more failures than the odd number below it."""
@@ -131,7 +131,7 @@ class BusSettings(BaseSettings):
         """
         if self.creds is not None and not any(self.login.values()):
             content = self.creds.read_bytes()
-            if not all(part in content for part in CREDENTIALS):
+            if not all(part in content for part in CREDENTIAL_MARKS):
                 raise ValueError("it does not contain user credentials of NATS")
 
     def tls(self) -> ssl.SSLContext | None:

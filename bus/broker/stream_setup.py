@@ -1,4 +1,4 @@
-"""Create, update or check fedbus's streams after the first connect, and report why they cannot be used."""
+"""Wait after the first connect until the streams of ``topology.py`` can be used, or report why they cannot."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from functools import partial
 from nats.js.errors import ServiceUnavailableError
 
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
-from fedbus.bus.broker.nats_client import NO_JETSTREAM, reason
+from fedbus.bus.broker.nats_client import NO_JETSTREAM_CODES, error_text
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError
@@ -75,7 +75,7 @@ async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) 
             await link.persist(partial(_try_setup, link, attempt))
     except TimeoutError:
         raise BrokerUnavailableError(
-            f"the broker at {address} does not answer requests about its streams: {reason(link.outage)}",
+            f"the broker at {address} does not answer requests about its streams: {error_text(link.outage)}",
             hint="look at the broker's log; a cluster needs a server for each replica, and more than half must run",
         ) from None
     except PermissionDeniedError as error:
@@ -90,7 +90,7 @@ async def _try_setup(link: BrokerConnection, attempt: Callable[[], Awaitable[Non
     try:
         await attempt()
     except ServiceUnavailableError as error:
-        if error.err_code in NO_JETSTREAM:
+        if error.err_code in NO_JETSTREAM_CODES:
             raise JetStreamMissingError(
                 f"this account has no JetStream on the broker at {link.settings.place}",
                 hint="enable it for the account in the server's config: jetstream: enabled",

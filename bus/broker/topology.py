@@ -1,4 +1,4 @@
-"""The configuration of all streams of the bus, including the one that stores objects.
+"""Declare the JetStream streams of the bus, and bring a broker's streams into this state.
 
 Streams of other applications on the same broker are never changed (``is_ours``).
 """
@@ -112,7 +112,7 @@ def is_ours(config: StreamConfig) -> bool:
     """
     if MARK.items() <= (config.metadata or {}).items():
         return True
-    return config.description == _UNMARKED.get(config.name or "")
+    return config.description == _OLD_DESCRIPTIONS.get(config.name or "")
 
 
 async def check_topology(js: JetStreamContext, *, address: str) -> None:
@@ -164,7 +164,7 @@ async def ensure_topology(js: JetStreamContext, *, replicas: int | None = None, 
                 raise
             await _remove_empty(js, created)
             if error.err_code == _SUBJECTS_OVERLAP:
-                raise await _subjects_taken(js, wanted, address) from None
+                raise await _subjects_taken_error(js, wanted, address) from None
             raise StreamRefusedError(
                 f"the broker at {address} refuses the stream {wanted.name}: {error.description}",
                 hint="several replicas need a cluster; check --replicas and FEDBUS_REPLICAS"
@@ -200,7 +200,7 @@ async def _present_streams(js: JetStreamContext, address: str) -> list[StreamCon
         if not is_ours(present):
             raise StreamTakenError(
                 f"the broker at {address} has a stream {stream.name} that fedbus did not create "
-                f"(subjects: {_listed(present.subjects or ())}); nothing was changed",
+                f"(subjects: {_names_text(present.subjects or ())}); nothing was changed",
                 hint=OTHER_SERVER_HINT,
             )
         configs.append(present)
@@ -212,7 +212,7 @@ def _merged(present: StreamConfig, wanted: StreamConfig) -> StreamConfig:
 
     What ``STREAMS`` leaves open, such as limits and placement, stays as the operator set it.
     """
-    stated = {name: value for name, value in vars(wanted).items() if value != getattr(_UNSET, name)}
+    stated = {name: value for name, value in vars(wanted).items() if value != getattr(_EMPTY_CONFIG, name)}
     # A rollup header deletes the older messages of its subject, and every role that may publish there could send one.
     marked = {**(present.metadata or {}), **MARK}
     return replace(present, **{**stated, "metadata": marked, "allow_rollup_hdrs": False})
@@ -235,25 +235,25 @@ async def _remove_empty(js: JetStreamContext, created: Sequence[str]) -> None:
                     await js.delete_stream(name)
 
 
-async def _subjects_taken(js: JetStreamContext, wanted: StreamConfig, address: str) -> StreamTakenError:
+async def _subjects_taken_error(js: JetStreamContext, wanted: StreamConfig, address: str) -> StreamTakenError:
     """Return the error that names the streams with subjects of ``wanted``."""
     others: set[str] = set()
     for subject in wanted.subjects or ():
         with contextlib.suppress(NotFoundError):
             others.add(await js.find_stream_name_by_subject(subject))
     return StreamTakenError(
-        f"fedbus needs the subjects {_listed(wanted.subjects or ())} on the broker at {address}, and another stream "
-        f"has them{f': {_listed(sorted(others))}' if others else ''}; it was not changed",
+        f"fedbus needs the subjects {_names_text(wanted.subjects or ())} on the broker at {address}, and another "
+        f"stream has them{f': {_names_text(sorted(others))}' if others else ''}; it was not changed",
         hint=OTHER_SERVER_HINT,
     )
 
 
-def _listed(names: Sequence[str]) -> str:
+def _names_text(names: Sequence[str]) -> str:
     """Return the first few names for a message."""
-    return ", ".join(names[:_NAMED]) + (", …" if len(names) > _NAMED else "")
+    return ", ".join(names[:_SHOWN_NAMES]) + (", …" if len(names) > _SHOWN_NAMES else "")
 
 
-_UNMARKED = {
+_OLD_DESCRIPTIONS = {
     EVENT_STREAM: "every durable event of every run",
     DLQ_STREAM: "messages that nobody could understand or handle",
     OBJECT_STREAM: "immutable objects named by their SHA-256",
@@ -261,6 +261,6 @@ _UNMARKED = {
     DELETION_STREAM: "what was deleted from the object store, and why",
 }
 """Descriptions of streams from versions without ``MARK``. Their stores are still in use."""
-_UNSET = StreamConfig()
-_NAMED = 3
+_EMPTY_CONFIG = StreamConfig()
+_SHOWN_NAMES = 3
 """Names that a message lists at most. Streams of other applications can have hundreds of subjects."""

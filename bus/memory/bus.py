@@ -17,7 +17,7 @@ from fedbus.bus.schemas.payload import Payload
 
 _ENVELOPE_BYTES = 4 * 1024
 """More bytes than the envelope and the headers of any event take."""
-_TURN = 1_000
+_EVENTS_PER_TURN = 1_000
 """Events after which a reader lets the other tasks of its event loop run. Reading them takes about 20 ms."""
 
 
@@ -42,22 +42,12 @@ class MemoryBus:
         return []
 
     async def publish(self, data: Payload, *, cause: Event | None = None) -> Published:
-        """Append an event, unless its subject has one already.
-
-        Raises:
-            ConflictingEventError: the subject has an event with other data.
-            MalformedEventError: the event is larger than the event stream accepts.
-        """
+        """Append an event, unless its subject has one already."""
         _check_size(data)
         return self._append(data, cause)
 
     async def publish_many(self, payloads: Iterable[Payload], *, cause: Event | None = None) -> list[Published]:
-        """Append several events.
-
-        Raises:
-            ConflictingEventError: the first conflict. All events without a conflict have been appended.
-            MalformedEventError: an event is too large. None was appended.
-        """
+        """Append several events, or none if one is too large."""
         return without_conflicts(await self.publish_all([(data, cause) for data in payloads]))
 
     async def publish_all(
@@ -150,7 +140,7 @@ class _LogReader:
     async def __anext__(self) -> Stored | CaughtUp:
         if self._existing is None:
             self._existing = len(self._log.subjects)
-        if self._returned % _TURN == _TURN - 1:
+        if self._returned % _EVENTS_PER_TURN == _EVENTS_PER_TURN - 1:
             await asyncio.sleep(0)
         while True:
             is_behind = self._existing >= 0

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import cast
 
-from fedbus.bus.interface import conflict
+from fedbus.bus.interface import conflict_error
 from fedbus.bus.schemas.envelope import TYPE_PREFIX, Event, Stored, traceparent
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject
@@ -55,7 +55,7 @@ class EventLog:
         if kept and (first := self._events.get(subject)) is not None:
             if first.event.data == data:
                 return first
-            raise conflict(subject, first.sequence)
+            raise conflict_error(subject, first.sequence)
         self.last_sequence += 1
         now = self.clock()
         reason = cause.sequence if isinstance(cause, Stored) else cause.id if cause else 0

@@ -1,4 +1,4 @@
-"""Objects in memory, named by their SHA-256."""
+"""Keep objects in memory by their SHA-256, as the object store of simulations and loaded recordings."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from fedbus.bus.schemas.values import Ref, RefWithin
 
 
 class MemoryObjects:
-    """Objects by digest. The asynchronous methods are those of ``fedbus.bus.interface.Objects``.
+    """Objects by digest. ``fedbus.bus.interface.Objects`` describes the asynchronous methods and their errors.
 
     Attributes:
         contents: the bytes of each object by SHA-256. They are not hashed again when they are read.
@@ -35,20 +35,11 @@ class MemoryObjects:
         return reference_to(digest, len(data), media_type)
 
     def read(self, ref: Ref) -> bytes:
-        """Return the bytes of an object.
-
-        Raises:
-            ObjectMissingError: there is no such object.
-            ObjectCorruptError: it has another size than the reference states.
-        """
+        """Return the bytes of an object. Raises the errors of ``find``."""
         return find(self.contents, ref)
 
     async def put(self, data: bytes | memoryview, *, media_type: str = DEFAULT_TYPE, sha256: str | None = None) -> Ref:
-        """Keep an object and return its reference.
-
-        Raises:
-            ObjectCorruptError: it does not have the digest ``sha256``. It is not kept.
-        """
+        """Keep an object and return its reference, unless it has another digest than ``sha256``."""
         content = bytes(data)
         if sha256 is not None and sha256 != hashlib.sha256(content).hexdigest():
             raise ObjectCorruptError(f"the bytes do not have the digest {sha256}")
@@ -63,15 +54,11 @@ class MemoryObjects:
         return await self.put(path.read_bytes(), media_type=media_type, sha256=sha256)
 
     async def get(self, ref: Ref | str) -> bytes:
-        """Return the bytes that a reference names, or those of the object with this SHA-256.
-
-        Raises:
-            ObjectMissingError, ObjectCorruptError: as ``read``.
-        """
+        """Return the bytes that a reference names, or those of the object with this SHA-256."""
         if isinstance(ref, Ref):
             return self.read(ref)
         if (data := self.contents.get(ref)) is None:
-            raise _missing(ref)
+            raise _missing_error(ref)
         return data
 
     async def get_all(self, refs: Sequence[Ref]) -> list[bytes | FedbusError]:
@@ -86,11 +73,7 @@ class MemoryObjects:
         return list(map(bytes_of, refs))
 
     async def expect(self, ref: Ref) -> None:
-        """Check that an object exists and has the size that its reference states.
-
-        Raises:
-            ObjectMissingError, ObjectCorruptError: as ``read``.
-        """
+        """Check that an object exists and has the size that its reference states."""
         self.read(ref)
 
     async def check(self, ref: Ref | str) -> None:
@@ -104,20 +87,12 @@ class MemoryObjects:
         return None if data is None else reference_to(digest, len(data), self._media_types.get(digest, DEFAULT_TYPE))
 
     async def fetch_to(self, ref: Ref | str, path: Path) -> None:
-        """Write an object to ``path``. The file appears complete or not at all.
-
-        Raises:
-            ObjectMissingError, ObjectCorruptError: as ``read``.
-        """
+        """Write an object to ``path``. The file appears complete or not at all."""
         write_atomically(path, await self.get(ref))
 
     @contextlib.asynccontextmanager
     async def local(self, ref: Ref) -> AsyncIterator[bytes | memoryview]:
-        """Yield the bytes of an object.
-
-        Raises:
-            ObjectMissingError, ObjectCorruptError: as ``read``.
-        """
+        """Yield the bytes of an object."""
         yield self.read(ref)
 
 
@@ -132,13 +107,13 @@ def find(contents: Mapping[str, bytes], ref: Ref) -> bytes:
     if data is None and isinstance(ref, RefWithin) and (whole := contents.get(ref.name.removeprefix("sha256-"))):
         data = part_of(whole, ref) or b""
     if data is None:
-        raise _missing(ref.sha256)
+        raise _missing_error(ref.sha256)
     if len(data) != ref.size:
         raise ObjectCorruptError(f"object {ref.name} does not have the {ref.size} bytes that its reference states")
     return data
 
 
-def _missing(digest: str) -> ObjectMissingError:
+def _missing_error(digest: str) -> ObjectMissingError:
     return ObjectMissingError(
         f"object {digest} is not here", hint="a recording has all objects if it was written with --include all"
     )

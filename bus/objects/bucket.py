@@ -21,7 +21,7 @@ import nats.errors
 from nats.js.errors import APIError
 from pydantic import BaseModel, ConfigDict, Field, StringConstraints, ValidationError
 
-from fedbus.bus.broker.connection import BrokerConnection, if_last
+from fedbus.bus.broker.connection import BrokerConnection, if_last_header
 from fedbus.bus.broker.direct_get import DirectMessage, read_at_leader, read_last, read_stored, stream_state
 from fedbus.bus.broker.nats_client import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Message, Pipeline, PublishAck
@@ -33,20 +33,20 @@ CHUNK = 512 * 1024
 """Bytes of a chunk. nats-server accepts messages of 1 MB by default."""
 MEDIA_TYPE, FIRST_SEQUENCE = "media-type", "first-sequence"
 """Headers in the metadata: the object's media type, and the sequence of its first chunk, which makes reading faster."""
-_CHUNKS, _METAS = f"$O.{BUCKET}.C.", f"$O.{BUCKET}.M."
-_WINDOW = 8
+_CHUNK_PREFIX, _META_PREFIX = f"$O.{BUCKET}.C.", f"$O.{BUCKET}.M."
+_CHUNKS_IN_FLIGHT = 8
 """Chunks of an upload that are in flight at a time."""
 _ACK_S = 10.0
 """Seconds to wait for an acknowledgement."""
-_MAX = 1 << 50
+_MAX_COUNT = 1 << 50
 """Largest credible number of bytes or chunks. Metadata with a larger number is invalid."""
-_PRINTABLE = re.compile(r"[ -~]{1,100}")
+_PRINTABLE_TEXT = re.compile(r"[ -~]{1,100}")
 
 
 class Options(BaseModel):
     """Options in the metadata, with the default chunk size of other NATS clients."""
 
-    max_chunk_size: int = Field(default=128 * 1024, ge=1, le=_MAX)
+    max_chunk_size: int = Field(default=128 * 1024, ge=1, le=_MAX_COUNT)
 
 
 class Claim(NamedTuple):
@@ -66,8 +66,8 @@ class Meta(BaseModel):
 
     name: str
     nuid: Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$", max_length=250)]
-    size: int = Field(default=0, ge=0, le=_MAX)
-    chunks: int = Field(default=0, ge=0, le=_MAX)
+    size: int = Field(default=0, ge=0, le=_MAX_COUNT)
+    chunks: int = Field(default=0, ge=0, le=_MAX_COUNT)
     deleted: bool = False
     headers: dict[str, list[str]] | None = None
     options: Options = Options()
@@ -75,7 +75,7 @@ class Meta(BaseModel):
     def header(self, key: str, default: str) -> str:
         """Return the first value of a header, or the default if it is missing or not valid as an HTTP header."""
         value = ((self.headers or {}).get(key) or [default])[0]
-        return value if _PRINTABLE.fullmatch(value) else default
+        return value if _PRINTABLE_TEXT.fullmatch(value) else default
 
     @property
     def first_sequence(self) -> int:
@@ -90,7 +90,7 @@ class Meta(BaseModel):
 
 
 @dataclass(frozen=True)
-class Entry:
+class ObjectEntry:
     """An existing object: its metadata, its sequence in the stream, and the time at which the broker stored it."""
 
     meta: Meta
@@ -110,7 +110,7 @@ class Bucket:
         self._named_up_to = 0
         """Sequence up to which the metadata was read for ``_names``."""
 
-    async def find(self, name: str) -> tuple[Entry | None, int]:
+    async def find(self, name: str) -> tuple[ObjectEntry | None, int]:
         """Return an object's entry, and the sequence of the last message on its metadata subject, or 0.
 
         The entry is ``None`` if the object does not exist, was deleted, or has invalid metadata.
@@ -129,37 +129,37 @@ class Bucket:
         """
         return [entry.meta for entry in reversed(await self._entries(meta_subject(name)))]
 
-    async def entries(self) -> list[Entry]:
+    async def entries(self) -> list[ObjectEntry]:
         """Return every object, least recently put first.
 
         Invalid metadata does not hide valid older metadata.
         """
-        newest = {entry.meta.name: entry for entry in await self._entries(f"{_METAS}>")}
+        newest = {entry.meta.name: entry for entry in await self._entries(f"{_META_PREFIX}>")}
         return sorted(newest.values(), key=lambda entry: entry.sequence)
 
-    async def _entries(self, subject: str, *, start: int = 1) -> list[Entry]:
+    async def _entries(self, subject: str, *, start: int = 1) -> list[ObjectEntry]:
         """Return all valid metadata on ``subject`` from sequence ``start`` on, oldest first."""
         async with contextlib.aclosing(self._stored(subject, start, 256)) as metas:
             entries = [_entry(meta.data, meta.subject, meta.sequence, meta.time) async for meta in metas]
         return [entry for entry in entries if entry is not None]
 
-    async def inspect(self, entry: Entry) -> tuple[bool, float]:
+    async def inspect(self, entry: ObjectEntry) -> tuple[bool, float]:
         """Return whether the broker lists all chunks of an object, and the age of its metadata in seconds."""
-        subject = f"{_CHUNKS}{entry.meta.nuid}"
+        subject = f"{_CHUNK_PREFIX}{entry.meta.nuid}"
         state = await stream_state(self.connection, OBJECT_STREAM, subject)
         age = (state.now - entry.stored_at).total_seconds()
         return state.subjects.get(subject, 0) == entry.meta.chunks, age
 
     async def extent(self, meta: Meta) -> tuple[int, int]:
         """Return how many chunks of an object exist, and the sequence of the last one."""
-        subject = f"{_CHUNKS}{meta.nuid}"
+        subject = f"{_CHUNK_PREFIX}{meta.nuid}"
         state = await stream_state(self.connection, OBJECT_STREAM, subject)
         last = await self.connection.last_message(OBJECT_STREAM, subject)
         return state.subjects.get(subject, 0), (last.seq or 0) if last else 0
 
     async def now(self) -> datetime:
         """Return the time at the broker."""
-        return (await stream_state(self.connection, OBJECT_STREAM, f"{_METAS}none")).now
+        return (await stream_state(self.connection, OBJECT_STREAM, f"{_META_PREFIX}none")).now
 
     async def send(self, nuid: str, chunks: AsyncIterator[bytes]) -> tuple[int, int]:
         """Publish chunks, several at a time.
@@ -175,13 +175,13 @@ class Bucket:
         window: list[asyncio.Future[PublishAck]] = []
         try:
             async for chunk in chunks:
-                window.append(await self._pipeline.send(f"{_CHUNKS}{nuid}", chunk))
+                window.append(await self._pipeline.send(f"{_CHUNK_PREFIX}{nuid}", chunk))
                 count += 1
-                while len(window) >= _WINDOW or (window and window[0].done()):
-                    sequence = await _acknowledged(window.pop(0))
+                while len(window) >= _CHUNKS_IN_FLIGHT or (window and window[0].done()):
+                    sequence = await _wait_for_ack(window.pop(0))
                     first = first or sequence
             while window:
-                sequence = await _acknowledged(window.pop(0))
+                sequence = await _wait_for_ack(window.pop(0))
                 first = first or sequence
         finally:
             if window:
@@ -223,8 +223,8 @@ class Bucket:
         acks = [await self._pipeline.send(chunk.subject, chunk.body)]
         acks.append(await self._pipeline.send(meta.subject, meta.body, meta.headers))
         try:
-            await _acknowledged(acks[0])
-            await _acknowledged(acks[1])
+            await _wait_for_ack(acks[0])
+            await _wait_for_ack(acks[1])
         except APIError as error:
             if error.err_code != WRONG_LAST_SEQUENCE:
                 raise
@@ -243,7 +243,7 @@ class Bucket:
         await self.connection.connected()
         ack = await self._pipeline.send_batch([message for new in objects for message in _short_object(*new, 0)])
         try:
-            await _acknowledged(ack)
+            await _wait_for_ack(ack)
         except (nats.errors.Error, TimeoutError):
             return False
         finally:
@@ -267,11 +267,11 @@ class Bucket:
         for subject, message in metas.items():
             entry = _entry(message.data, subject, message.sequence, message.time)
             if entry is not None and entry.meta.chunks == 1:
-                uploads[f"{_CHUNKS}{entry.meta.nuid}"] = subjects[subject]
+                uploads[f"{_CHUNK_PREFIX}{entry.meta.nuid}"] = subjects[subject]
         chunks = await read_last(self.connection, OBJECT_STREAM, list(uploads), stall_s=self._stall_s)
         return {uploads[subject]: message.data for subject, message in chunks.items()}
 
-    async def touch(self, entry: Entry) -> bool:
+    async def touch(self, entry: ObjectEntry) -> bool:
         """Reset the age of an object for garbage collection, without sending its bytes again.
 
         Returns:
@@ -283,7 +283,7 @@ class Bucket:
         meta = json.loads(message.data or b"") | {"mtime": datetime.now(UTC).isoformat()}
         return await self._replace(entry.meta.name, meta, entry.sequence) is not None
 
-    async def delete(self, entry: Entry, reason: str) -> bool:
+    async def delete(self, entry: ObjectEntry, reason: str) -> bool:
         """Delete an object, unless new metadata was written for it meanwhile.
 
         If the process dies in between, the next garbage collection finds and deletes the rest.
@@ -297,7 +297,7 @@ class Bucket:
         subject = meta_subject(entry.meta.name)
         uploads = {meta.nuid for meta in await self.candidates(entry.meta.name)}
         # Keep uploads that other objects refer to. Otherwise false metadata could have another object's bytes deleted.
-        for other in await self._entries(f"{_METAS}>", start=self._named_up_to + 1):
+        for other in await self._entries(f"{_META_PREFIX}>", start=self._named_up_to + 1):
             self._names[other.meta.nuid].add(other.meta.name)
             self._named_up_to = other.sequence
         uploads = {nuid for nuid in uploads if self._names[nuid] <= {entry.meta.name}}
@@ -323,7 +323,7 @@ class Bucket:
         note = json.dumps({"upload": nuid, "object": name, "reason": reason}).encode()
         subject = deletion_subject(nuid)
         await self.connection.persist(lambda: self.connection.js.publish(subject, note, stream=DELETION_STREAM))
-        await self._purge(f"{_CHUNKS}{nuid}")
+        await self._purge(f"{_CHUNK_PREFIX}{nuid}")
 
     async def _replace(self, name: str, meta: dict[str, Any], replaces: int) -> int | None:
         """Write the metadata of an object, as ``BrokerConnection.publish_if_last`` does."""
@@ -336,7 +336,7 @@ class Bucket:
 
         They come from any replica, or from the leader (``at_leader``), which is slower.
         """
-        subject = f"{_CHUNKS}{meta.nuid}"
+        subject = f"{_CHUNK_PREFIX}{meta.nuid}"
         if at_leader:
             return read_at_leader(self.connection, OBJECT_STREAM, subject, start=sequence)
         return self._stored(subject, sequence, batch)
@@ -348,11 +348,11 @@ class Bucket:
     async def orphans(self) -> list[tuple[str, datetime]]:
         """Return the uploads that do not belong to an object, and the time at which their newest chunk was stored."""
         # Read the chunks first, so that an upload that completes meanwhile counts as owned.
-        uploads = (await stream_state(self.connection, OBJECT_STREAM, f"{_CHUNKS}>")).subjects
-        owned = {entry.meta.nuid for entry in await self._entries(f"{_METAS}>")}
+        uploads = (await stream_state(self.connection, OBJECT_STREAM, f"{_CHUNK_PREFIX}>")).subjects
+        owned = {entry.meta.nuid for entry in await self._entries(f"{_META_PREFIX}>")}
         orphans: list[tuple[str, datetime]] = []
         for subject in uploads:
-            nuid = subject.removeprefix(_CHUNKS)
+            nuid = subject.removeprefix(_CHUNK_PREFIX)
             newest = None if nuid in owned else await self.connection.last_message(OBJECT_STREAM, subject)
             if newest is not None and newest.time is not None:
                 orphans.append((nuid, newest.time))
@@ -379,15 +379,15 @@ def _meta(ref: Ref, nuid: str, *, first: int, chunks: int) -> dict[str, Any]:
 def _short_object(ref: Ref, nuid: str, data: bytes, replaces: int) -> tuple[Message, Message]:
     """Return the chunk and the metadata of an object of one chunk. The broker has to store them in this order."""
     body = json.dumps(_meta(ref, nuid, first=0, chunks=1)).encode()
-    return Message(f"{_CHUNKS}{nuid}", data), Message(meta_subject(ref.name), body, if_last(replaces))
+    return Message(f"{_CHUNK_PREFIX}{nuid}", data), Message(meta_subject(ref.name), body, if_last_header(replaces))
 
 
 def meta_subject(name: str) -> str:
     """Return the subject of the metadata of the object called ``name``."""
-    return f"{_METAS}{base64.urlsafe_b64encode(name.encode()).decode()}"
+    return f"{_META_PREFIX}{base64.urlsafe_b64encode(name.encode()).decode()}"
 
 
-def _entry(body: bytes, subject: str, sequence: int, stored_at: datetime) -> Entry | None:
+def _entry(body: bytes, subject: str, sequence: int, stored_at: datetime) -> ObjectEntry | None:
     """Return the object that a metadata message describes; ``None`` if it was deleted or the metadata cannot be true.
 
     Chunks are written before their metadata, and the subject must belong to the object's name.
@@ -397,9 +397,9 @@ def _entry(body: bytes, subject: str, sequence: int, stored_at: datetime) -> Ent
     except ValidationError:
         return None
     possible = meta_subject(meta.name) == subject and meta.first_sequence < sequence
-    return Entry(meta, sequence, stored_at) if possible and not meta.deleted else None
+    return ObjectEntry(meta, sequence, stored_at) if possible and not meta.deleted else None
 
 
-async def _acknowledged(future: asyncio.Future[PublishAck]) -> int:
+async def _wait_for_ack(future: asyncio.Future[PublishAck]) -> int:
     async with asyncio.timeout(_ACK_S):
         return (await future).sequence

@@ -23,7 +23,7 @@ from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import read_stored
 from fedbus.bus.errors import MalformedEventError, ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE
-from fedbus.bus.objects.bucket import Entry
+from fedbus.bus.objects.bucket import ObjectEntry
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.envelope import parse_event
@@ -54,7 +54,7 @@ class GarbageCollector:
         self._is_json: dict[str, bool] = {}
         """Whether an object is a JSON document, by digest."""
 
-    async def expired(self, older_than_s: float) -> list[Entry]:
+    async def expired(self, older_than_s: float) -> list[ObjectEntry]:
         """Return the objects that no event refers to and that were last put at least ``older_than_s`` seconds ago.
 
         Objects whose names fedbus did not choose are kept.
@@ -64,7 +64,7 @@ class GarbageCollector:
             TimeoutError: the broker can be reached, but events or metadata stopped arriving.
         """
         now = await self._objects.bucket.now()
-        old: list[Entry] = []
+        old: list[ObjectEntry] = []
         for entry in await self._objects.bucket.entries():
             if not _OWN_NAME.fullmatch(entry.meta.name):
                 continue
@@ -75,12 +75,12 @@ class GarbageCollector:
         await self._mark_new_references()
         return [entry for entry in old if not self._is_needed(entry)]
 
-    async def delete(self, entry: Entry) -> bool:
+    async def delete(self, entry: ObjectEntry) -> bool:
         """Delete an expired object, unless a new event refers to it or it was put again meanwhile."""
         await self._mark_new_references()
         return not self._is_needed(entry) and await self._objects.bucket.delete(entry, _REASON)
 
-    def _is_needed(self, entry: Entry) -> bool:
+    def _is_needed(self, entry: ObjectEntry) -> bool:
         return ref_of(entry.meta).sha256 in self._needed
 
     async def _mark_new_references(self) -> None:

@@ -21,7 +21,7 @@ from fedbus.bus.schemas.values import Ref, RefWithin
 
 SMALL = 4 << 20
 """Bytes up to which ``ObjectReader.local`` keeps an object in memory."""
-_BATCH = 16
+_BATCH_CHUNKS = 16
 """Chunks that are requested at a time."""
 T = TypeVar("T")
 
@@ -68,7 +68,7 @@ class ObjectReader:
             # Callers usually read the neighbouring ranges next.
             self._last_whole = ref.name, await self.get(ref.name.removeprefix("sha256-"))
         if (part := part_of(self._last_whole[1], ref)) is None:
-            raise _corrupt(ref)
+            raise _corrupt_error(ref)
         return part
 
     async def expect(self, ref: Ref) -> None:
@@ -140,7 +140,7 @@ class ObjectReader:
         if start == stop:
             if check is not None and check.hexdigest() != ref.sha256:
                 with self._checking_claim(meta):
-                    raise _corrupt(ref)
+                    raise _corrupt_error(ref)
             return
         with self._checking_claim(meta):
             async with contextlib.aclosing(self._chunks(meta, ref, start, hashed=check is not None)) as chunks:
@@ -149,11 +149,11 @@ class ObjectReader:
                     if check is not None:
                         check.update(chunk)
                         if last and check.hexdigest() != ref.sha256:
-                            raise _corrupt(ref)
+                            raise _corrupt_error(ref)
                     yield chunk[max(0, start - offset) : stop - offset]
                     if last:
                         return
-            raise _corrupt(ref)
+            raise _corrupt_error(ref)
 
     async def fetch_to(self, ref: Ref | str, path: Path) -> None:
         """Write a verified object to ``path``. The file appears complete or not at all.
@@ -222,7 +222,7 @@ class ObjectReader:
                         await asyncio.to_thread(take, chunk)
                         end = offset + len(chunk)
             if (check.hexdigest(), end) != (ref.sha256, ref.size):
-                raise _corrupt(ref)
+                raise _corrupt_error(ref)
         await asyncio.to_thread(file.flush)
 
     @contextlib.contextmanager
@@ -278,12 +278,14 @@ class ObjectReader:
         has_chunks = False
         # If other messages are between the chunks, only the digest or the leader can show that none is missing.
         at_leader = meta.claim in self._suspect or not (hashed or is_contiguous)
-        async with contextlib.aclosing(self.bucket.chunks(meta, sequence, _BATCH, at_leader=at_leader)) as messages:
+        async with contextlib.aclosing(
+            self.bucket.chunks(meta, sequence, _BATCH_CHUNKS, at_leader=at_leader)
+        ) as messages:
             try:
                 async for message in messages:
                     # Count the chunks. A replica that is behind reports a wrong number of remaining ones.
                     if index * size + len(message.data) > ref.size or (is_contiguous and message.sequence != sequence):
-                        raise _corrupt(ref)
+                        raise _corrupt_error(ref)
                     has_chunks = True
                     if index >= skipped:
                         yield index * size, message.data
@@ -311,7 +313,7 @@ class ObjectReader:
         # A range is not hashed, so the leader has to confirm that no chunk is missing before it.
         count, last = await self.bucket.extent(meta)
         if count != meta.chunks:
-            raise _corrupt(ref)
+            raise _corrupt_error(ref)
         if first and last - first + 1 == count:
             return skipped, first + skipped, True
         return 0, first or 1, False
@@ -321,7 +323,7 @@ def _name_of(ref: Ref | str) -> str:
     return f"sha256-{ref}" if isinstance(ref, str) else ref.name
 
 
-def _corrupt(ref: Ref) -> ObjectCorruptError:
+def _corrupt_error(ref: Ref) -> ObjectCorruptError:
     return ObjectCorruptError(f"the bytes of {ref.name} are damaged", hint="put the object again")
 
 

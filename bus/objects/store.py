@@ -1,4 +1,4 @@
-"""The object store: immutable objects in the standard JetStream format, named by their SHA-256."""
+"""Write immutable objects, named by their SHA-256, to JetStream's object store. ``reader.py`` reads them."""
 
 from __future__ import annotations
 
@@ -171,7 +171,7 @@ class ObjectStore(ObjectReader):
         Raises:
             ObjectCorruptError: the file has another digest, or changed while it was read. No object was stored.
         """
-        with _open(path) as file:
+        with path.open("rb") as file:
             digest = await asyncio.to_thread(_digest, file)
             if sha256 not in (None, digest):
                 raise _digest_mismatch(sha256)
@@ -268,8 +268,3 @@ def _read(file: BufferedReader, check: hashlib._Hash) -> bytes:
     chunk = file.read(CHUNK)
     check.update(chunk)
     return chunk
-
-
-# Opens the file in the calling thread. If another thread did and the caller was cancelled, the file would stay open.
-def _open(path: Path) -> BufferedReader:
-    return path.open("rb")

@@ -13,26 +13,26 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
-PUBLISHER = ("publisher.between_windows",)
-WORKER = ("worker.buried", "worker.handled_again", "worker.noted")
-POINTS = (*PUBLISHER, *WORKER)
+PUBLISHER_POINTS = ("publisher.between_windows",)
+WORKER_POINTS = ("worker.buried", "worker.handled_again", "worker.noted")
+POINTS = (*PUBLISHER_POINTS, *WORKER_POINTS)
 """Crash points of the bus. Applications define their own as well."""
 
 
-def _armed(text: str) -> dict[str, int]:
+def _read_armed_points(text: str) -> dict[str, int]:
     """Return the points in ``FEDBUS_CRASH_AT``, each with the number of the pass at which it kills the process."""
     entries = (entry.partition(":") for entry in filter(None, text.split(",")))
     return {name: int(passes or 1) for name, _, passes in entries}
 
 
-_ARMED: dict[str, int] = {}
+_ARMED_POINTS: dict[str, int] = {}
 _passes: Counter[str] = Counter()
 
 
 def arm() -> None:
     """Read ``FEDBUS_CRASH_AT`` again."""
-    _ARMED.clear()
-    _ARMED.update(_armed(os.environ.get("FEDBUS_CRASH_AT", "")))
+    _ARMED_POINTS.clear()
+    _ARMED_POINTS.update(_read_armed_points(os.environ.get("FEDBUS_CRASH_AT", "")))
 
 
 arm()
@@ -40,15 +40,15 @@ arm()
 
 def unknown_points(known: Iterable[str]) -> list[str]:
     """Return the names in ``FEDBUS_CRASH_AT`` that are neither points of the bus nor in ``known``."""
-    return sorted(_ARMED.keys() - {*known, *POINTS})
+    return sorted(_ARMED_POINTS.keys() - {*known, *POINTS})
 
 
 def crash_point(name: str) -> None:
     """Kill this process with SIGKILL, if ``FEDBUS_CRASH_AT`` selects this point and the current pass through it."""
-    if name not in _ARMED:
+    if name not in _ARMED_POINTS:
         return
     _passes[name] += 1
-    if _passes[name] == _ARMED[name] and _is_first_hit(name):
+    if _passes[name] == _ARMED_POINTS[name] and _is_first_hit(name):
         os.kill(os.getpid(), signal.SIGKILL)
 
 

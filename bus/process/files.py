@@ -23,16 +23,16 @@ from typing import IO
 
 from fedbus.bus.errors import FedbusError
 
-_BEGAN = time.time()
+_START_TIME = time.time()
 """About when this process started, in seconds since the epoch."""
-_TEMPORARY = re.compile(r"\..+\.(\d{1,9})\.tmp")
+_TEMPORARY_NAME = re.compile(r"\..+\.(\d{1,9})\.tmp")
 """The name of a temporary file, which contains the id of the process that writes it."""
 _PREFIX = "fedbus-tmp-"
 HEAD_BYTES = 1 << 16
 """Bytes at the beginning of a file that are read to recognise it."""
 NOTHING = r"(?!)"
 """A regular expression that matches no content. With it, ``check_output`` accepts only missing and empty files."""
-_GZIP = b"\x1f\x8b"
+_GZIP_MAGIC = b"\x1f\x8b"
 log = logging.getLogger(__name__)
 
 
@@ -120,7 +120,7 @@ def unlock_byte(handle: int, byte: int) -> None:
 def remove_half_written(folder: Path) -> None:
     """Delete temporary files that killed processes left in ``folder`` while writing."""
     for path in folder.glob(".*.tmp"):
-        match = _TEMPORARY.fullmatch(path.name)
+        match = _TEMPORARY_NAME.fullmatch(path.name)
         with contextlib.suppress(OSError):
             if match is not None and not _may_be_writing(int(match.group(1)), path):
                 path.unlink()
@@ -133,7 +133,7 @@ def _may_be_writing(pid: int, path: Path) -> bool:
     process is then a leftover.
     """
     if pid == os.getpid():
-        return path.stat().st_mtime >= _BEGAN
+        return path.stat().st_mtime >= _START_TIME
     try:
         os.kill(pid, 0)
     except ProcessLookupError:
@@ -158,7 +158,7 @@ def check_output(path: Path, ours: str) -> None:
         return
     with path.open("rb") as stream:
         head = stream.read(HEAD_BYTES)
-    if head.startswith(_GZIP):
+    if head.startswith(_GZIP_MAGIC):
         # A damaged file stays compressed, and is not recognised.
         with contextlib.suppress(zlib.error):
             head = zlib.decompressobj(wbits=zlib.MAX_WBITS | 16).decompress(head, HEAD_BYTES) or head

@@ -1,4 +1,4 @@
-"""Settings of Python's garbage collector and of the memory allocator, for the programs of fedbus."""
+"""Tune Python's garbage collector and the memory allocator, so that the programs of fedbus run faster."""
 
 from __future__ import annotations
 

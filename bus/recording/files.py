@@ -170,10 +170,10 @@ def load_recording(path: Path) -> Recording:
                 objects[ref.sha256] = data
         except (ValueError, RecursionError, FedbusError) as error:
             if header is None and isinstance(error, _NotJsonError | NoHeaderError):
-                raise _not_a_recording(path) from None
-            raise malformed(path, number, _reason(error)) from None
+                raise _no_recording_error(path) from None
+            raise malformed(path, number, _error_text(error)) from None
     if header is None:
-        raise _not_a_recording(path)
+        raise _no_recording_error(path)
     if (len(events), len(objects)) != (header.events, header.objects):
         raise malformed(
             path,
@@ -252,14 +252,14 @@ def _object(fields: object, events: list[Stored]) -> tuple[Ref, bytes]:
     return line.ref, data
 
 
-def _not_a_recording(path: Path) -> MalformedRecordingError:
+def _no_recording_error(path: Path) -> MalformedRecordingError:
     return MalformedRecordingError(
         f"{path.name} is not a recording: it does not begin with the header of one",
         hint="fedbus record RUN -o FILE.jsonl.gz writes one, and fedbus demo writes one next to its report",
     )
 
 
-def _reason(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     if isinstance(error, ValidationError):
         return describe_error(error)
     return str(error) or type(error).__name__

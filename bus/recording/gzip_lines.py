@@ -15,7 +15,7 @@ _HEADER = bytes.fromhex("1f8b 08 00 00000000 00 ff")
 _LONG_LINE = 1 << 16
 """Bytes from which on a line is sampled."""
 _SAMPLES, _SAMPLE_BYTES = 8, 1024
-_WORTHWHILE = 0.5
+_MAX_PACKED_SHARE = 0.5
 """Share of its size to which a sample must shrink. Base64 of random bytes reaches 0.75."""
 
 
@@ -47,4 +47,4 @@ class GzipLines:
 
 def _shrinks(line: bytes) -> bool:
     sample = b"".join(line[at : at + _SAMPLE_BYTES] for at in range(0, len(line), len(line) // _SAMPLES))
-    return len(zlib.compress(sample)) < _WORTHWHILE * len(sample)
+    return len(zlib.compress(sample)) < _MAX_PACKED_SHARE * len(sample)

@@ -30,7 +30,7 @@ from fedbus.bus.schemas.values import Name, Ref, RefWithin
 
 FORMAT = 2
 """The format that this version writes."""
-OLDEST = 1
+OLDEST_FORMAT = 1
 """The oldest format that this version reads."""
 RawEvent = dict[str, Any]
 Include = Literal["view", "summary", "replay", "all"]
@@ -41,13 +41,13 @@ Include = Literal["view", "summary", "replay", "all"]
 - ``summary``: objects that the caller selects, without updates, for a recording that does not grow with their size.
 - ``view``: objects that the caller selects, for a recording that is only displayed. ``record`` does not write such
   recordings. Use ``lines_before_objects`` and ``object_line``."""
-PLAIN_LINE = 1 << 20
+PLAIN_LINE_BYTES = 1 << 20
 """Bytes of the largest line without an object. An event is smaller, even with all characters escaped."""
-MAX_LINE = 512 << 20
+MAX_LINE_BYTES = 512 << 20
 """Bytes of the largest line with an object."""
-MAX_TOTAL = 4 << 30
+MAX_TOTAL_BYTES = 4 << 30
 """Bytes of the largest recording, uncompressed."""
-_AROUND = 64
+_TRAILER_BYTES = 64
 """Bytes that may follow the base64 text in an object's line: closing brackets, and spaces from other programs."""
 _OBJECT = re.compile(rb'\s*\{\s*"ref"\s*:\s*(\{[^{}]{1,2000}\})\s*,\s*"base64"\s*:\s*"')
 
@@ -114,7 +114,7 @@ def upgrade_event(event: RawEvent, written_in: int) -> RawEvent:
         ValueError: the format is too old, or this event cannot be converted.
         MalformedEventError: the event type is unknown.
     """
-    if written_in < OLDEST:
+    if written_in < OLDEST_FORMAT:
         raise ValueError(f"format {written_in} is older than this version of fedbus can read")
     type_, data = event.get("type"), event.get("data")
     if not isinstance(type_, str) or not isinstance(data, dict):
@@ -138,8 +138,8 @@ def numbered_lines(path: Path) -> Iterator[tuple[int, bytes]]:
         while True:
             number += 1
             try:
-                line = file.readline(PLAIN_LINE + 1)
-                if len(line) > PLAIN_LINE:
+                line = file.readline(PLAIN_LINE_BYTES + 1)
+                if len(line) > PLAIN_LINE_BYTES:
                     line = _read_object_line(file, line)
             except (EOFError, zlib.error, gzip.BadGzipFile) as error:
                 raise malformed(path, number, f"the compressed data is damaged or incomplete: {error}") from None
@@ -148,8 +148,8 @@ def numbered_lines(path: Path) -> Iterator[tuple[int, bytes]]:
             if not line:
                 return
             total += len(line)
-            if total > MAX_TOTAL:
-                raise malformed(path, number, f"the recording is refused: it is larger than {MAX_TOTAL} bytes")
+            if total > MAX_TOTAL_BYTES:
+                raise malformed(path, number, f"the recording is refused: it is larger than {MAX_TOTAL_BYTES} bytes")
             if not line.endswith(b"\n"):
                 raise malformed(path, number, "the line is incomplete")
             yield number, line
@@ -163,12 +163,12 @@ def _read_object_line(file: IO[bytes], begun: bytes) -> bytes:
     """
     match = _OBJECT.match(begun)
     if match is None:
-        raise ValueError(f"it is larger than {PLAIN_LINE} bytes, and is not an object")
+        raise ValueError(f"it is larger than {PLAIN_LINE_BYTES} bytes, and is not an object")
     try:
         size = Ref.model_validate_json(match[1]).size
     except ValidationError:
         raise ValueError("the object has no valid reference") from None
-    most = min(MAX_LINE, match.end() + 4 * -(-size // 3) + _AROUND)
+    most = min(MAX_LINE_BYTES, match.end() + 4 * -(-size // 3) + _TRAILER_BYTES)
     line = begun if begun.endswith(b"\n") else begun + file.readline(max(0, most + 1 - len(begun)))
     if len(line) > most:
         raise ValueError(f"it is larger than {most} bytes, the limit for an object of {size} bytes")

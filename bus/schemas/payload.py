@@ -1,4 +1,4 @@
-"""Base classes for messages on the bus, and the registry of all declared messages.
+"""Declare messages for the bus: a subclass of ``Payload`` or ``Live`` registers its type and its publishers.
 
 A subclass that defines ``TYPE`` is registered when Python creates the class. Subjects, permissions, the AsyncAPI
 document, garbage collection and recordings are derived from the registry, so import the module that declares an
@@ -7,7 +7,6 @@ application's messages before you use them. Marks on fields tell how to treat th
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -189,18 +188,6 @@ def roles() -> tuple[str, ...]:
 def messages_of(role: str) -> list[type[BusMessage]]:
     """Return all message classes that ``role`` may publish."""
     return [message for message in _messages.values() if message.PUBLISHERS == EVERY_ROLE or role in message.PUBLISHERS]
-
-
-@contextlib.contextmanager
-def temporary_declarations() -> Iterator[None]:
-    """At the end of the block, remove the messages and roles that were declared in it. Only tests need this."""
-    saved = [(registry, dict(registry)) for registry in (_messages, _roles)]
-    try:
-        yield
-    finally:
-        for registry, before in saved:
-            registry.clear()
-            registry.update(before)  # type: ignore[arg-type]
 
 
 def _check_declared() -> None:

@@ -25,7 +25,7 @@ from fedbus.bus.schemas.values import NAME_PATTERN
 EVENTS = "ev.>"
 EVENT_STREAM = "EVENTS"
 """Name of the stream that stores the events."""
-LINK_ONLY = "ev.site"
+LINK_SUBJECT = "ev.site"
 """A subject that edge sites are both allowed and denied to publish on, so that it stays unused.
 
 Without it, a site's broker would not forward events to the hub. The hub's nats-server (2.15) announces that it receives
@@ -129,20 +129,20 @@ def dlq_filter(kind: DlqMessageKind, consumer: str = "*") -> str:
     return f"dlq.{kind}.{consumer if consumer == '*' else valid_token(consumer)}.*"
 
 
-_NEWEST = "dlq.newest."
+_FLOOD_PREFIX = "dlq.newest."
 """Prefix of the subjects that hold only the newest dead letters of a flood: many malformed messages of one sender."""
-UNDECLARED = "other"
+UNKNOWN_SENDER = "other"
 """Sender of malformed messages whose subject does not belong to a declared event type."""
 
 
 def flood_subject(sender: str = "*") -> str:
     """Return the subject that the dead letters of one sender share during a flood, or the filter for all senders."""
-    return _NEWEST + (sender if sender == "*" else valid_token(sender))
+    return _FLOOD_PREFIX + (sender if sender == "*" else valid_token(sender))
 
 
 def is_flood_subject(subject: str) -> bool:
     """Return whether this is a subject from ``flood_subject``."""
-    return subject.startswith(_NEWEST)
+    return subject.startswith(_FLOOD_PREFIX)
 
 
 def sender_of(subject: str) -> str:
@@ -152,11 +152,11 @@ def sender_of(subject: str) -> str:
     """
     parts = subject.split(".")
     if parts[0] != "ev" or len(parts) < _MIN_TOKENS:
-        return UNDECLARED
+        return UNKNOWN_SENDER
     try:
         payload_of(f"{parts[2]}.{parts[3]}")
     except MalformedEventError:
-        return UNDECLARED
+        return UNKNOWN_SENDER
     return f"{parts[2]}-{parts[3]}"
 
 

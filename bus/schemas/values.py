@@ -19,7 +19,7 @@ MAX_CLASSES = 10_000
 many labels."""
 MAX_CLASS_NAME = 200
 """Characters of the longest class name. Browser tabs reject a model that has a longer one."""
-_AT_SITE = "site-"
+_SITE_PREFIX = "site-"
 """Start of the bucket name in references to objects that stay at an edge site."""
 
 NAME_PATTERN = re.compile("[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
@@ -63,7 +63,7 @@ class Ref(Frozen):
     @property
     def site(self) -> str:
         """Name of the edge site that stores the object on its own disk; empty if it is in the object store."""
-        return self.bucket.removeprefix(_AT_SITE) if self.bucket.startswith(_AT_SITE) else ""
+        return self.bucket.removeprefix(_SITE_PREFIX) if self.bucket.startswith(_SITE_PREFIX) else ""
 
 
 class RefWithin(Ref):
@@ -82,4 +82,4 @@ class RefWithin(Ref):
 
 def bucket_of(site: str) -> str:
     """Return the bucket name in references to objects that an edge site stores only on its own disk."""
-    return f"{_AT_SITE}{site}"
+    return f"{_SITE_PREFIX}{site}"

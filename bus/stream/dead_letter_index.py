@@ -31,20 +31,20 @@ from fedbus.bus.schemas.subjects import (
 )
 from fedbus.bus.stream.dead_letters import COUNT, REASON, SEQUENCE, SUBJECT, DeadLetter, int_header, newest_on_dlq
 
-_ALL = ">"
+_ALL_SUBJECTS = ">"
 """The filter for every message in the DLQ."""
-_BATCH = 1_000
+_BATCH_MESSAGES = 1_000
 """Messages that are requested at a time."""
 _MAX_REQUESTS = 256
 """Requests for single messages that are in flight at a time."""
-Key = tuple[int, str]
+LetterKey = tuple[int, str]
 """The event's sequence and the consumer's name, which identify a dead letter."""
 
 
-async def dead_letters(connection: BrokerConnection) -> list[DeadLetter]:
+async def read_dead_letters(connection: BrokerConnection) -> list[DeadLetter]:
     """Return the open dead letters, oldest first."""
-    index = _Index()
-    async with contextlib.aclosing(_stored(connection, _ALL)) as messages:
+    index = _LetterIndex()
+    async with contextlib.aclosing(_read_messages(connection, _ALL_SUBJECTS)) as messages:
         async for message in messages:
             index.add(message)
     await index.drop_forged_records(connection)
@@ -60,8 +60,8 @@ async def list_dead_letters(connection: BrokerConnection, first: int, newest: in
         first: number of the oldest dead letters to return.
         newest: number of the newest dead letters to return.
     """
-    state = await stream_state(connection, DLQ_STREAM, _ALL)
-    index = _Index(state.subjects)
+    state = await stream_state(connection, DLQ_STREAM, _ALL_SUBJECTS)
+    index = _LetterIndex(state.subjects)
     start, read_to, size = state.first, state.first - 1, 2 * first
     while read_to < state.last and index.count(0, read_to) < first:
         start, read_to, size = read_to + 1, min(state.last, read_to + size), 4 * size
@@ -76,9 +76,9 @@ async def list_dead_letters(connection: BrokerConnection, first: int, newest: in
     return (letters if len(letters) <= first + newest else [*letters[:first], *letters[-newest:]]), total
 
 
-async def _read_range(connection: BrokerConnection, index: _Index, start: int, end: int) -> None:
-    batch = min(_BATCH, end - start + 1)
-    async with contextlib.aclosing(_stored(connection, _ALL, start=start, batch=batch)) as messages:
+async def _read_range(connection: BrokerConnection, index: _LetterIndex, start: int, end: int) -> None:
+    batch = min(_BATCH_MESSAGES, end - start + 1)
+    async with contextlib.aclosing(_read_messages(connection, _ALL_SUBJECTS, start=start, batch=batch)) as messages:
         async for message in messages:
             if message.sequence <= end:
                 index.add(message)
@@ -101,7 +101,7 @@ async def count_open(connection: BrokerConnection, subjects: Iterable[str]) -> i
             shared_filters.add(flood_subject() if is_flood_subject(subject) else "$JS.EVENT.ADVISORY.>")
     given_up = set(records.given_up)
     for filter_ in shared_filters:
-        async with contextlib.aclosing(_stored(connection, filter_)) as messages:
+        async with contextlib.aclosing(_read_messages(connection, filter_)) as messages:
             async for message in messages:
                 if (dead_letter := _from_flood(message) or _from_advisory(message)) is not None:
                     given_up.add((dead_letter.sequence, dead_letter.consumer))
@@ -119,7 +119,7 @@ class _Records:
             operator has removed it from the list.
     """
 
-    given_up: set[Key] = field(default_factory=set)
+    given_up: set[LetterKey] = field(default_factory=set)
     requested: dict[int, set[str]] = field(default_factory=lambda: defaultdict(set))
     handled: dict[int, set[str]] = field(default_factory=lambda: defaultdict(set))
 
@@ -132,7 +132,7 @@ class _Records:
             case _:
                 self.given_up.add((subject.sequence, subject.consumer))
 
-    def is_settled(self, key: Key) -> bool:
+    def is_settled(self, key: LetterKey) -> bool:
         """Return whether a dead letter is no longer open.
 
         The dead letter of a malformed message names no consumer. It is settled when an operator has removed it, or when
@@ -146,7 +146,7 @@ class _Records:
         return NO_CONSUMER in handled or (bool(requested) and requested <= handled)
 
 
-class _Index:
+class _LetterIndex:
     """Collects messages of the DLQ and derives the open dead letters from them.
 
     Args:
@@ -154,19 +154,19 @@ class _Index:
     """
 
     def __init__(self, subjects: Mapping[str, int] | None = None) -> None:
-        self._dead_letters: dict[Key, DeadLetter] = {}
+        self._dead_letters: dict[LetterKey, DeadLetter] = {}
         self._records = _Records()
-        self._retried: dict[Key, tuple[int, datetime]] = {}
+        self._retried: dict[LetterKey, tuple[int, datetime]] = {}
         """DLQ sequence and time of the retry requests."""
-        self._handled: dict[Key, int] = {}
+        self._handled: dict[LetterKey, int] = {}
         """DLQ sequence of the records that an event was handled."""
         self._counts: dict[str, int] = {}
         """For each flood subject, the number of dead letters that it ever had."""
         self._kept: Counter[str] = Counter()
         """For each flood subject, the number of dead letters that it still has."""
-        self._flood_subjects: dict[Key, str] = {}
+        self._flood_subjects: dict[LetterKey, str] = {}
         self._subjects = subjects
-        self._completed: set[Key] = set()
+        self._completed: set[LetterKey] = set()
         """Dead letters whose later records have been read."""
         for subject in subjects or ():
             if (parsed := parse_dlq_subject(subject)) is not None:
@@ -313,7 +313,7 @@ def _from_flood(message: DirectMessage) -> DeadLetter | None:
     return _dead_letter(DlqSubject("malformed", "", sequence), message)
 
 
-def _stored(
-    connection: BrokerConnection, subject: str, *, start: int = 1, batch: int = _BATCH
+def _read_messages(
+    connection: BrokerConnection, subject: str, *, start: int = 1, batch: int = _BATCH_MESSAGES
 ) -> AsyncGenerator[DirectMessage, None]:
     return read_stored(connection, DLQ_STREAM, subject, start=start, batch=batch)

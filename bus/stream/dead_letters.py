@@ -5,8 +5,8 @@ separate messages. ``dead_letter_index`` derives the list of open dead letters f
 
 The broker does not record who published a message, so all messages of one event type count as those of one sender. The
 size of the DLQ is limited in total and per sender, so that a flood of malformed messages cannot displace other dead
-letters. The first ``MAX_SEPARATE`` malformed messages of a sender get dead letters on their own subjects. Further ones
-count as a flood: their dead letters share a subject, which keeps only the newest ones and the number of all.
+letters. The first ``MAX_OWN_SUBJECTS`` malformed messages of a sender get dead letters on their own subjects. Further
+ones count as a flood: their dead letters share a subject, which keeps only the newest ones and the number of all.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ REASON, SUBJECT = "Fedbus-Reason", "Fedbus-Subject"
 """Headers of a dead letter: why it is one, and the subject of the event."""
 SEQUENCE, COUNT = "Fedbus-Sequence", "Fedbus-Count"
 """Headers of dead letters from a flood: the event's sequence, and how many their shared subject has had so far."""
-MAX_SEPARATE = 32
+MAX_OWN_SUBJECTS = 32
 """Malformed messages of one sender whose dead letters each connection writes to their own subjects."""
-MAX_BODY = 4_096
+MAX_BODY_BYTES = 4_096
 """Bytes of a message that are copied to its dead letter. The whole message is in the event stream."""
 _separate: WeakKeyDictionary[BrokerConnection, dict[str, set[int]]] = WeakKeyDictionary()
 """For each connection and sender, the sequences of events whose dead letters have their own subjects."""
@@ -85,9 +85,9 @@ async def send_to_dlq(
     """
     headers = {REASON: escaped(reason)[:1000], SUBJECT: subject}
     if not consumer and not await _gets_own_subject(connection, sender_of(subject), sequence):
-        return await _put_in_flood(connection, sender_of(subject), sequence, body[:MAX_BODY], headers)
+        return await _put_in_flood(connection, sender_of(subject), sequence, body[:MAX_BODY_BYTES], headers)
     dlq_subject = DlqSubject("given_up" if consumer else "malformed", consumer, sequence)
-    return await put_if_last(connection, dlq_subject, body[:MAX_BODY], headers, replaces=replaces)
+    return await put_if_last(connection, dlq_subject, body[:MAX_BODY_BYTES], headers, replaces=replaces)
 
 
 async def _gets_own_subject(connection: BrokerConnection, sender: str, sequence: int) -> bool:
@@ -97,8 +97,8 @@ async def _gets_own_subject(connection: BrokerConnection, sender: str, sequence:
         last = await connection.last_message(DLQ_STREAM, flood_subject(sender))
         flooded = last is not None and not is_broker_reply(last)
         # During a flood, fill the set with impossible sequences, so that no other dead letter gets its own subject.
-        separate[sender] = set(range(-MAX_SEPARATE, 0)) if flooded else set()
-    if sequence not in separate[sender] and len(separate[sender]) >= MAX_SEPARATE:
+        separate[sender] = set(range(-MAX_OWN_SUBJECTS, 0)) if flooded else set()
+    if sequence not in separate[sender] and len(separate[sender]) >= MAX_OWN_SUBJECTS:
         return False
     separate[sender].add(sequence)
     return True
@@ -129,7 +129,7 @@ async def _is_genuine(connection: BrokerConnection, sender: str, message: RawStr
     event = await connection.message_at(EVENT_STREAM, int_header(dict(message.headers or {}), SEQUENCE))
     if event is None:
         return False
-    return sender_of(event.subject or "") == sender and (event.data or b"")[:MAX_BODY] == (message.data or b"")
+    return sender_of(event.subject or "") == sender and (event.data or b"")[:MAX_BODY_BYTES] == (message.data or b"")
 
 
 def int_header(headers: dict[str, str], name: str) -> int:

@@ -12,7 +12,7 @@ from nats.aio.msg import Msg
 from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
 
 from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.direct_get import is_broker_reply, lost_sequences, stream_state
+from fedbus.bus.broker.direct_get import find_lost_sequences, is_broker_reply, stream_state
 from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.interface import CaughtUp
 from fedbus.bus.schemas.envelope import Stored, parse_event
@@ -21,11 +21,11 @@ from fedbus.bus.stream.dead_letters import send_to_dlq
 from fedbus.bus.stream.publisher import event_in
 from fedbus.bus.stream.pull_reader import ConsumerGone, MessageMetadata, PullReader, metadata_of
 
-BATCH = 512
+BATCH_EVENTS = 512
 """Events that are requested at a time."""
 INACTIVE_S = 60.0
 """Seconds after which the broker deletes a reader's unused consumer. Agents have no permission to delete it."""
-MAX_RECOVERED = 1_000
+MAX_GAP_EVENTS = 1_000
 """Maximum number of events in a gap that are requested from the stream's leader. Older events are skipped."""
 IDLE_S = 3.0
 """Seconds without an event after which the reader asks the stream's leader whether there are newer ones."""
@@ -53,7 +53,7 @@ class EventReader:
 
     Attributes:
         missing: sequences that no broker can return, because its store is damaged. Events are never deleted, so a
-            reader of the whole stream finds every missing one, except in gaps of more than ``MAX_RECOVERED``. A reader
+            reader of the whole stream finds every missing one, except in gaps of more than ``MAX_GAP_EVENTS``. A reader
             with a filter cannot know the subject of a missing event, and lists all that may have matched.
     """
 
@@ -126,11 +126,11 @@ class EventReader:
     async def _fill(self) -> None:
         assert self._reader is not None
         try:
-            await self._reader.request(BATCH)
+            await self._reader.request(BATCH_EVENTS)
         except (ConsumerGone, nats.errors.Error):
             await self.close()
             return
-        messages = await self._reader.take(BATCH, timeout_s=IDLE_S)
+        messages = await self._reader.take(BATCH_EVENTS, timeout_s=IDLE_S)
         self._ready.extend(messages)
         if not messages:
             await self._check_idle()
@@ -172,10 +172,10 @@ class EventReader:
 
     async def _recover(self, end: int) -> None:
         """Read the events before sequence ``end`` from the leader, because the consumer did not deliver them."""
-        if end - self._last - 1 > MAX_RECOVERED:
-            first, last = self._last + 1, end - MAX_RECOVERED - 1
+        if end - self._last - 1 > MAX_GAP_EVENTS:
+            first, last = self._last + 1, end - MAX_GAP_EVENTS - 1
             log.error("the broker did not deliver events %d to %d of the stream; skipping them", first, last)
-            self._last = end - MAX_RECOVERED - 1
+            self._last = end - MAX_GAP_EVENTS - 1
         while self._last < end - 1:
             sequence = self._last + 1
             message = await self._connection.message_at(EVENT_STREAM, sequence)
@@ -221,8 +221,8 @@ class EventReader:
         if self._target is None:
             self._target = await self._newest()
             if self._filters != (EVENTS,):
-                lost = await lost_sequences(self._connection, EVENT_STREAM)
-                for sequence in [sequence for sequence in lost if sequence > self._last][:MAX_RECOVERED]:
+                lost = await find_lost_sequences(self._connection, EVENT_STREAM)
+                for sequence in [sequence for sequence in lost if sequence > self._last][:MAX_GAP_EVENTS]:
                     self._report_missing(sequence)
         name = f"follow-{self._connection.nc.new_inbox().rsplit('.', 1)[1]}"
         config = ConsumerConfig(

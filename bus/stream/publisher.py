@@ -11,12 +11,12 @@ import nats.errors
 from nats.js.api import RawStreamMsg
 from nats.js.errors import APIError
 
-from fedbus.bus.broker.connection import BrokerConnection, if_last
+from fedbus.bus.broker.connection import BrokerConnection, if_last_header
 from fedbus.bus.broker.direct_get import is_broker_reply, is_broker_reply_at, read_stored
 from fedbus.bus.broker.nats_client import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Message, Pipeline, PublishAck
 from fedbus.bus.errors import ConflictingEventError, MalformedEventError
-from fedbus.bus.interface import Published, conflict
+from fedbus.bus.interface import Published, conflict_error
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Event, Stored, message_body, parse_event
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject
@@ -28,7 +28,7 @@ MIN_BATCH = 16
 single events."""
 ANSWER_S = 10.0
 """Seconds to wait for an acknowledgement before the event is sent again."""
-_BATCH = 16
+_MESSAGES_PER_READ = 16
 """Messages on one subject that are read at a time. There is usually one."""
 
 
@@ -140,7 +140,7 @@ class Publisher:
             self.repeated += 1
             return Published(sequence, existing, created=False)
         self.conflicts += 1
-        raise conflict(item.subject, sequence)
+        raise conflict_error(item.subject, sequence)
 
     async def _write(self, item: _Outgoing, expected: int) -> PublishAck:
         async def attempt() -> PublishAck:
@@ -166,7 +166,7 @@ async def find_event(connection: BrokerConnection, subject: str) -> tuple[Stored
     if last is None:
         return None, 0
     assert last.seq is not None
-    stored = read_stored(connection, EVENT_STREAM, subject, batch=_BATCH)
+    stored = read_stored(connection, EVENT_STREAM, subject, batch=_MESSAGES_PER_READ)
     async with contextlib.aclosing(stored) as messages:
         async for message in messages:
             event = _parsed(message.data, subject)
@@ -199,8 +199,8 @@ def _outgoing(event: Event) -> _Outgoing:
 def _message(item: _Outgoing) -> Message:
     # A batch needs no message ids. If one of its events is in the stream already, the broker refuses the batch because
     # of this condition, and the publisher sends the events one by one.
-    return Message(item.subject, item.body, if_last(0))
+    return Message(item.subject, item.body, if_last_header(0))
 
 
 def _conditions(event: Event, expected: int) -> dict[str, str]:
-    return if_last(expected) | {"Nats-Msg-Id": event.id}
+    return if_last_header(expected) | {"Nats-Msg-Id": event.id}

@@ -20,7 +20,7 @@ from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import stream_state
-from fedbus.bus.broker.nats_client import STILL_DELETED, cancellable
+from fedbus.bus.broker.nats_client import DELETING_CODES, cancellable
 from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.process.crash_points import crash_point
@@ -170,7 +170,7 @@ class PullConsumer:
                         await self.ensure()
                         break
                     except APIError as error:
-                        if error.err_code not in STILL_DELETED:
+                        if error.err_code not in DELETING_CODES:
                             raise
                         await asyncio.sleep(RECREATE_S)
                 self.reader.forget_requests()
@@ -267,7 +267,7 @@ async def measure(connection: BrokerConnection, consumers: Collection[PullConsum
     if not connection.is_up:
         return Measured({}, None)
     backlogs = {consumer.name: asyncio.create_task(consumer.backlog()) for consumer in consumers}
-    dead_letters = asyncio.create_task(_dead_letters(connection))
+    dead_letters = asyncio.create_task(_count_dead_letters(connection))
     await _wait_or_cancel({*backlogs.values(), dead_letters}, within_s)
     return Measured(
         {name: backlog for name, task in backlogs.items() if (backlog := _result(task)) is not None},
@@ -280,7 +280,7 @@ async def measure_all(connection: BrokerConnection, *, within_s: float) -> Measu
     if not connection.is_up:
         return Measured({}, None)
     consumers = asyncio.create_task(list_consumers(connection, EVENT_STREAM))
-    dead_letters = asyncio.create_task(_dead_letters(connection))
+    dead_letters = asyncio.create_task(_count_dead_letters(connection))
     await _wait_or_cancel({consumers, dead_letters}, within_s)
     durable = [info for info in _result(consumers) or () if info.config.durable_name]
     return Measured({info.name: _backlog_in(info) for info in durable}, _result(dead_letters))
@@ -296,7 +296,7 @@ async def _wait_or_cancel(running: Collection[asyncio.Task[Any]], within_s: floa
         await asyncio.gather(*running, return_exceptions=True)
 
 
-async def _dead_letters(connection: BrokerConnection) -> int:
+async def _count_dead_letters(connection: BrokerConnection) -> int:
     return await count_open(connection, (await stream_state(connection, DLQ_STREAM, ">")).subjects)
 
 

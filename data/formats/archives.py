@@ -26,15 +26,23 @@ MAX_BYTES = 20_000_000_000
 """Most bytes of an archive's files together, which have to fit on the disk beside the archive."""
 HARMLESS_BYTES = 100_000_000
 """Unpacked bytes up to which the ratio is not checked, because every disk has room for them."""
-_BLOCK = 1 << 20
+_BLOCK_BYTES = 1 << 20
 """Bytes that are unpacked at a time."""
 _IS_UTF8, _IS_ENCRYPTED = 0x800, 0x1
 """Bits of an entry's flags (PKWARE's APPNOTE, section 4.4.4)."""
-_DAMAGED = (zipfile.BadZipFile, tarfile.TarError, gzip.BadGzipFile, zlib.error, lzma.LZMAError, EOFError, ValueError)
-_TAR = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz")
-_YOURSELF = "unpack it yourself, and use the folder"
+_READ_ERRORS = (
+    zipfile.BadZipFile,
+    tarfile.TarError,
+    gzip.BadGzipFile,
+    zlib.error,
+    lzma.LZMAError,
+    EOFError,
+    ValueError,
+)
+_TAR_ENDINGS = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz")
+_UNPACK_HINT = "unpack it yourself, and use the folder"
 
-_Entry = tuple[str, IO[bytes] | None, float, float]
+_PackedFile = tuple[str, IO[bytes] | None, float, float]
 """Name of an entry, its content unless it is a link or a device, the share before it, and that of each of its bytes."""
 
 
@@ -53,7 +61,7 @@ class Unpacked:
 
 def is_archive(path: Path) -> bool:
     """Return whether a path names a ZIP or tar file. Spreadsheets and NPZ files are ZIP files with other names."""
-    return path.name.lower().endswith((".zip", *_TAR)) and path.is_file()
+    return path.name.lower().endswith((".zip", *_TAR_ENDINGS)) and path.is_file()
 
 
 def unpack(archive: Path, folder: Path, *, progress: Progress = lambda step, done, total: None) -> Unpacked:
@@ -69,13 +77,13 @@ def unpack(archive: Path, folder: Path, *, progress: Progress = lambda step, don
     except OSError as error:
         raise ArchiveError(
             f"{printable(archive.name)} cannot be unpacked: {error.strerror or error}",
-            hint=f"if you trust it, {_YOURSELF}",
+            hint=f"if you trust it, {_UNPACK_HINT}",
         ) from error
 
 
 def _unpack(archive: Path, folder: Path, progress: Progress) -> Unpacked:
     name = printable(archive.name)
-    read = _tar_entries if name.lower().endswith(_TAR) else _zip_entries
+    read = _tar_entries if name.lower().endswith(_TAR_ENDINGS) else _zip_entries
     left_out, has_files = [], False
     try:
         with closing(read(archive, name)) as entries:
@@ -86,7 +94,7 @@ def _unpack(archive: Path, folder: Path, progress: Progress) -> Unpacked:
                 target, has_files = folder / _path_of(entry, name), True
                 _make_parent(target, name)
                 with target.open("wb") as unpacked:
-                    while block := packed.read(_BLOCK):
+                    while block := packed.read(_BLOCK_BYTES):
                         unpacked.write(block)
                         progress("unpacking", round(100 * min(1, share + step * packed.tell())), 100)
     except NotImplementedError as error:
@@ -94,7 +102,7 @@ def _unpack(archive: Path, folder: Path, progress: Progress) -> Unpacked:
             f"{name} is packed in a way that fedbus cannot read: {error}",
             hint="pack it again with another program, or use the unpacked folder",
         ) from error
-    except _DAMAGED as error:
+    except _READ_ERRORS as error:
         raise ArchiveError(
             f"{name} is damaged or incomplete: {error}", hint="copy or download it again, or pack it again"
         ) from error
@@ -124,14 +132,14 @@ def _visible(folder: Path) -> list[Path]:
     return [path for path in folder.iterdir() if not path.name.startswith(".") and path.name != "__MACOSX"]
 
 
-def _zip_entries(archive: Path, name: str) -> Generator[_Entry]:
+def _zip_entries(archive: Path, name: str) -> Generator[_PackedFile]:
     """Yield the entries of a ZIP file, after checking all of them. `zipfile` unpacks no more than they declare."""
     with zipfile.ZipFile(archive) as opened:
         entries = [entry for entry in opened.infolist() if not _is_folder(entry)]
         files = list(filter(_is_file, entries))
         for entry in files:
             if entry.flag_bits & _IS_ENCRYPTED:
-                raise ArchiveError(f"{name} is protected by a password", hint=_YOURSELF)
+                raise ArchiveError(f"{name} is protected by a password", hint=_UNPACK_HINT)
             _path_of(_name_of(entry), name)
         total, done = sum(entry.file_size for entry in files), 0
         _check_size(name, len(files), total, sum(entry.compress_size for entry in files))
@@ -142,7 +150,7 @@ def _zip_entries(archive: Path, name: str) -> Generator[_Entry]:
             done += entry.file_size
 
 
-def _tar_entries(archive: Path, name: str) -> Generator[_Entry]:
+def _tar_entries(archive: Path, name: str) -> Generator[_PackedFile]:
     """Yield the entries of a tar file. It has no directory, so the limits are checked before each entry."""
     size, total = archive.stat().st_size, 0
     with archive.open("rb") as stream, tarfile.open(fileobj=stream) as opened:
@@ -150,11 +158,11 @@ def _tar_entries(archive: Path, name: str) -> Generator[_Entry]:
             total += max(0, entry.size)
             _check_size(name, count, total, size, "at least ")
             if entry.islnk():
-                raise ArchiveError(f"{name} has hard links, such as {quoted(printable(entry.name))}", hint=_YOURSELF)
+                raise ArchiveError(f"{name} has hard links, such as {quoted(printable(entry.name))}", hint=_UNPACK_HINT)
             if not entry.isdir():
                 yield entry.name, opened.extractfile(entry) if entry.isfile() else None, stream.tell() / size, 0
         # The checksum of a compressed file follows the last entry. Anything but zeros there is a damaged header.
-        if opened.fileobj is not None and any(opened.fileobj.read(_BLOCK)):
+        if opened.fileobj is not None and any(opened.fileobj.read(_BLOCK_BYTES)):
             raise tarfile.ReadError("an entry cannot be read")
 
 

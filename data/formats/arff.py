@@ -8,16 +8,16 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.data.errors import TableError, incomplete_table
+from fedbus.data.errors import TableError, incomplete_table_error
 from fedbus.data.tables.table import Table, check_sparse_size
 from fedbus.data.wording import listed, quoted
 
 _START = re.compile(r"(?:\s*%[^\n]*\n)*+\s*@relation\b", re.I)
-_QUOTED = r"""'(?:[^'\\]|\\.)*+'|"(?:[^"\\]|\\.)*+\""""
-_ATTRIBUTE = re.compile(rf"@attribute\s+(?P<name>{_QUOTED}|[^\s{{]+)\s*(?P<type>\S.*)", re.I | re.S)
-_CELL = re.compile(rf"\s*({_QUOTED}|[^,]*+)\s*(?:,|\Z)", re.S)
-_SPARSE_CELL = re.compile(rf"\s*(\d{{1,9}})\s+({_QUOTED}|[^,]*+)\s*(?:,|\Z)", re.S)
-_BEFORE_COMMENT = re.compile(rf"(?:{_QUOTED}|[^%])*+")
+_STRING = r"""'(?:[^'\\]|\\.)*+'|"(?:[^"\\]|\\.)*+\""""
+_ATTRIBUTE = re.compile(rf"@attribute\s+(?P<name>{_STRING}|[^\s{{]+)\s*(?P<type>\S.*)", re.I | re.S)
+_CELL = re.compile(rf"\s*({_STRING}|[^,]*+)\s*(?:,|\Z)", re.S)
+_SPARSE_CELL = re.compile(rf"\s*(\d{{1,9}})\s+({_STRING}|[^,]*+)\s*(?:,|\Z)", re.S)
+_BEFORE_COMMENT = re.compile(rf"(?:{_STRING}|[^%])*+")
 _WEIGHT = re.compile(r",\s*\{[\d.eE+-]+\}$")
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r"}
 
@@ -40,10 +40,10 @@ def read_arff(source: str, text: str) -> Table:
     is malformed, or if a row does not fit it.
     """
     lines = _lines(text)
-    attributes, label = _header(source, lines)
+    attributes, label = _read_header(source, lines)
     rows = list(lines)
     if not rows:
-        raise incomplete_table(source, "rows below @data")
+        raise incomplete_table_error(source, "rows below @data")
     check_sparse_size(source, len(rows), len(attributes))
     # A sparse row leaves out zeros, and the first value of nominal attributes.
     cells = np.tile(np.array([(*values, "0")[0] for _, values in attributes], object), (len(rows), 1))
@@ -76,7 +76,7 @@ def _lines(text: str) -> Iterator[tuple[int, str]]:
             yield number, content
 
 
-def _header(source: str, lines: Iterator[tuple[int, str]]) -> tuple[list[_Attribute], str | None]:
+def _read_header(source: str, lines: Iterator[tuple[int, str]]) -> tuple[list[_Attribute], str | None]:
     """Consume the lines up to `@data`. Return the attributes, and the name of the label if the header shows it."""
     attributes: dict[str, _Attribute] = {}
     output = None
@@ -99,7 +99,7 @@ def _header(source: str, lines: Iterator[tuple[int, str]]) -> tuple[list[_Attrib
         name, type_ = _text(match["name"]), match["type"]
         attributes[name] = _Attribute(name, tuple(_values(type_[1 : type_.rindex("}")])) if type_[0] == "{" else ())
     if not attributes:
-        raise incomplete_table(source, "@attribute")
+        raise incomplete_table_error(source, "@attribute")
     *_, last = attributes.values()
     return list(attributes.values()), output if output in attributes else last.name if last.values else None
 
@@ -123,7 +123,7 @@ def _row(line: str, width: int) -> dict[int, str]:
 def _values(line: str) -> list[str]:
     """Return the values between commas. Without commas, blanks and tabs separate them, as in Weka."""
     cells = _cells(line)
-    return [_text(cell) for cell in re.findall(rf"{_QUOTED}|\S+", line)] if len(cells) == 1 else cells
+    return [_text(cell) for cell in re.findall(rf"{_STRING}|\S+", line)] if len(cells) == 1 else cells
 
 
 def _cells(line: str) -> list[str]:

@@ -24,7 +24,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.compression import MAX_RATIO
-from fedbus.data.encodings import beginning
+from fedbus.data.encodings import read_beginning
 from fedbus.data.errors import SourceMissingError, TableError
 from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
@@ -42,15 +42,15 @@ MAX_ARRAYS = 10_000
 """Most arrays and groups in a file. Datasets have a few, or a few for each user."""
 _ENDINGS: dict[str, Format] = {".npz": "NPZ", ".npy": "NPY", ".pt": "PyTorch", ".pth": "PyTorch", ".joblib": "joblib"}
 _STARTS: dict[bytes, Format] = {b"\x93NUMPY": "NPY", b"MATLAB ": "MATLAB"}
-_HDF5 = b"\x89HDF\r\n"
+_HDF5_MAGIC = b"\x89HDF\r\n"
 _PICKLE = re.compile(r".*\.(pkl|pickle)(\.gz)?")
-_PACKED: dict[bytes, Callable[..., Any]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
-_BATCH = 100
+_OPENERS: dict[bytes, Callable[..., Any]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
+_BATCH_FILES = 100
 """NPY files that are read within the limits of the first one."""
 _PEEK_BYTES = 1 << 20
 """Bytes after an unknown object of a pickle that show whether joblib wrote it."""
 _PACKAGES = {"MATLAB": ["scipy.io"], "HDF5": ["h5py"], "PyTorch": ["torch"]}
-_OVERHEAD = 1_000
+_OVERHEAD_BYTES = 1_000
 """Bytes that each list or array counts besides its values, because converting it takes time."""
 
 
@@ -61,7 +61,7 @@ def array_format(path: Path) -> Format | None:
     if found := _ENDINGS.get(path.suffix.lower()):
         return found
     with suppress(OSError):
-        start = beginning(path)
+        start = read_beginning(path)
         if _PICKLE.fullmatch(path.name.lower()) or re.match(rb"\x80[\x02-\x05]", start):
             return "pickle"
         if found := next((name for mark, name in _STARTS.items() if start.startswith(mark)), None):
@@ -70,7 +70,7 @@ def array_format(path: Path) -> Format | None:
             # A block of the user's own bytes may precede HDF5. It has 512 bytes, or 1,024, or 2,048, and so on.
             for offset in (0, *(1 << power for power in range(9, path.stat().st_size.bit_length()))):
                 stream.seek(offset)
-                if stream.read(len(_HDF5)) == _HDF5:
+                if stream.read(len(_HDF5_MAGIC)) == _HDF5_MAGIC:
                     return "HDF5"
         # Version 4 has no mark, but begins with a small number of four bytes.
         return "MATLAB" if path.suffix.lower() == ".mat" and b"\0\0" in start[:4] else None
@@ -96,7 +96,7 @@ def read_arrays(path: Path) -> Arrays:
         raise SourceMissingError(
             f"reading the {format_} file {path} needs {error.name}",
             hint=f"{install_command('fedbus[export]' if format_ == 'PyTorch' else str(error.name))}; or where "
-            f"{error.name} is installed, {_conversion(path, format_)}",
+            f"{error.name} is installed, {_conversion_hint(path, format_)}",
         ) from error
     except OSError as error:
         raise TableError(
@@ -108,8 +108,8 @@ def read_arrays(path: Path) -> Arrays:
 def read_npy_files(paths: Sequence[Path]) -> list[Arrays]:
     """Return what `read_arrays` returns for each file. One request for many small files is faster."""
     found = []
-    for start in range(0, len(paths), _BATCH):
-        first, *others = batch = paths[start : start + _BATCH]
+    for start in range(0, len(paths), _BATCH_FILES):
+        first, *others = batch = paths[start : start + _BATCH_FILES]
         try:
             found += read_in_child(partial(_read_each, others), first, growth=2 * MAX_RATIO)
         except OSError:
@@ -129,7 +129,7 @@ def _read(path: Path) -> Arrays:
     except _ForeignObjectError as error:
         raise TableError(
             f"cannot read {path}: the {format_} file has Python objects ({error}), and loading them can run any code",
-            hint=f"if you trust the file, {_conversion(path, format_, str(error))}",
+            hint=f"if you trust the file, {_conversion_hint(path, format_, str(error))}",
         ) from error
     return found.arrays
 
@@ -174,7 +174,7 @@ class _Collector:
 
     def _array(self, value: Any) -> NDArray[Any]:
         # A small file can refer to one large value many times, so every use counts.
-        self._spend(_OVERHEAD)
+        self._spend(_OVERHEAD_BYTES)
         if isinstance(value, _PickledArray):
             value = value.restore()
         if isinstance(value, np.ndarray) and value.dtype == object:
@@ -243,12 +243,12 @@ def _read_numpy(path: Path, found: _Collector) -> Any:
 
 def _read_pickle(path: Path, found: _Collector) -> Any:
     found.check(path.stat().st_size)
-    start = beginning(path)
+    start = read_beginning(path)
     # joblib compresses with zlib by default. No pickle begins with its first byte.
     if start.startswith(b"\x78"):
         _refuse_joblib(path, found)
     stream: IO[bytes]
-    with next((open_ for mark, open_ in _PACKED.items() if start.startswith(mark)), open)(path, "rb") as stream:
+    with next((open_ for mark, open_ in _OPENERS.items() if start.startswith(mark)), open)(path, "rb") as stream:
         try:
             return _Unpickler(stream, encoding="latin-1").load()
         except _ForeignObjectError:
@@ -263,7 +263,7 @@ def _read_pickle(path: Path, found: _Collector) -> Any:
 def _refuse_joblib(path: Path, found: _Collector) -> None:
     raise TableError(
         f"cannot read {path}: it is a file of joblib, and loading it with joblib can run any code",
-        hint=f"if you trust the file, {_conversion(path, 'joblib')}",
+        hint=f"if you trust the file, {_conversion_hint(path, 'joblib')}",
     )
 
 
@@ -287,7 +287,7 @@ def _read_hdf5(path: Path, found: _Collector) -> Any:
 
     def visit(name: str, item: Any) -> None:
         if "pandas_type" in item.attrs:
-            raise TableError(f"{path} is an HDF5 file of pandas", hint=_conversion(path, "HDF5", "pandas"))
+            raise TableError(f"{path} is an HDF5 file of pandas", hint=_conversion_hint(path, "HDF5", "pandas"))
         # Links are not visited.
         if name.startswith("#"):
             return
@@ -344,7 +344,7 @@ def _matlab_value(item: Any, found: _Collector) -> Any:
 def _read_matlab(path: Path, found: _Collector) -> Any:
     from scipy.io import loadmat
 
-    if beginning(path).startswith(b"MATLAB 7.3"):
+    if read_beginning(path).startswith(b"MATLAB 7.3"):
         return _read_hdf5(path, found)
     found.check(path.stat().st_size)
     return {name: value for name, value in loadmat(path, simplify_cells=True).items() if not name.startswith("__")}
@@ -436,7 +436,7 @@ def _as_bytes(content: Any) -> Any:
     return content.encode("latin-1") if isinstance(content, str) else content
 
 
-def _conversion(path: Path, format_: Format, objects: str = "") -> str:
+def _conversion_hint(path: Path, format_: Format, objects: str = "") -> str:
     """Return a hint with three statements of Python that write an NPZ file, or a CSV file for a data frame.
 
     They form one shell command, because errors are printed as one line.

@@ -40,15 +40,15 @@ IDLE_S = 300.0
 _WATCH_S = 0.02
 """Seconds between two checks of the child. Its memory grows by at most about 100 MB in that time."""
 _PROGRAM = f"import sys; sys.path[:] = sys.argv[2:]; from {__name__} import serve; serve(int(sys.argv[1]))"
-_CHILD: ContextVar[_Child | None] = ContextVar("child", default=None)
+_CHILD: ContextVar[_ReaderProcess | None] = ContextVar("child", default=None)
 
 
 @contextmanager
-def one_child() -> Iterator[_Child]:
+def one_child() -> Iterator[_ReaderProcess]:
     """Let all files of a block share a child process, which starts with the first file and ends with the block."""
     with ExitStack() as stack:
         if (child := _CHILD.get()) is None:
-            child = _Child()
+            child = _ReaderProcess()
             stack.callback(_CHILD.reset, _CHILD.set(child))
             stack.callback(child.stop)
         yield child
@@ -75,7 +75,7 @@ def read_in_child(
         return cast("T", child.call(request, MEMORY_BYTES + growth * size, progress))
 
 
-class _Child:
+class _ReaderProcess:
     """A process that reads one file after the other, and the thread that watches it."""
 
     def __init__(self) -> None:

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.encodings import short_text
-from fedbus.data.errors import TableError, incomplete_table
+from fedbus.data.encodings import read_short_text
+from fedbus.data.errors import TableError, incomplete_table_error
 from fedbus.data.formats.layout import SAMPLE_ROWS, find_layout, tidy_table
 from fedbus.data.tables.marks import is_gap, is_value
 from fedbus.data.tables.table import Table
@@ -35,13 +35,13 @@ _SEPARATORS = "\t;|,"
 _LINE = re.compile(r"[^\n]*\n|[^\n]+")
 """One line. `str.splitlines` would also split at other characters, which may be part of a cell."""
 _COMMENT = re.compile(r"#|%|//|\||```")
-LABELLED = re.compile(r"(?P<label>[A-Za-z][\w-]*[:_]\w+|[a-z]+|[-+]?\d+) +(?P<text>\S.*)")
+LABELLED_LINE = re.compile(r"(?P<label>[A-Za-z][\w-]*[:_]\w+|[a-z]+|[-+]?\d+) +(?P<text>\S.*)")
 """A line such as `DESC:manner How …`, `spam Win …` or `1 Good …`. Speakers have a capital or end with a colon."""
-_REGULAR = 0.8
+_REGULAR_SHARE = 0.8
 """Smallest share of lines with the same number of cells in a text that may be a table."""
 _JOINED_SEPARATORS = 6
 """Fewest separators in lines that count as joined rows. A short text can have one comma in each line by chance."""
-_PEEKED = 50_000
+_PEEKED_LENGTH = 50_000
 """Characters in which numbers and labels are looked for."""
 Verdict = Literal["table", "unclear", "text"]
 _NAMES_BYTES = 1 << 22
@@ -63,7 +63,7 @@ def read_delimited(source: str, text: str) -> Table:
     dialect, doubts = _check_quotes(source, text, dialect) if '"' in text else (dialect, ())
     layout = find_layout(_sample(text, dialect))
     if layout is None:
-        raise incomplete_table(source)
+        raise incomplete_table_error(source)
     layout = replace(layout, notes=(*layout.notes, *doubts))
     if named:
         layout = replace(layout, notes=(f"row 1 names the separator {named[1]!r}", *layout.notes))
@@ -221,7 +221,7 @@ def without_comments(text: str) -> tuple[str, tuple[str, ...]]:
         return text, ()
     below = text[sum(map(len, lines)) :]
     dialect = _find_dialect(below)
-    rows = _filled(below, dialect)
+    rows = _filled_rows(below, dialect)
     width = _usual_width(rows)[0]
 
     def fits(line: str) -> bool:
@@ -248,7 +248,7 @@ def _find_dialect(text: str) -> _Dialect:
     if scores[best] == 0 or (best == "\t" and re.match(r"\s*\S+  +\S+  +\S", text)):
         blanks = _Dialect(_BLANKS)
         # R writes no name above the names of the rows, so its header has one cell less.
-        rows = _filled(text.lstrip().partition("\n")[2], blanks)
+        rows = _filled_rows(text.lstrip().partition("\n")[2], blanks)
         width, count = _usual_width(rows)
         if width > 1 and count > 0.9 * len(rows) and (_share_of_values(rows) > 0.5 or _has_columns(rows)):
             return blanks
@@ -262,7 +262,7 @@ def judge(text: str) -> Verdict:
     are common in prose, so the cells between them must also look like columns.
     """
     dialect = _find_dialect(text)
-    rows = _filled(text, dialect)
+    rows = _filled_rows(text, dialect)
     width, count = _usual_width(rows)
     regular = [row for row in rows if len(row) == width]
     if width > 1 and count >= 3 and count >= 0.95 * (len(rows) - 1):
@@ -270,9 +270,9 @@ def judge(text: str) -> Verdict:
         is_rare = dialect.separator in "\t;|" and any(sum(bool(cell.strip()) for cell in row) > 1 for row in regular)
         if is_rare or _share_of_values(regular[1:]) > 0.4 or _has_columns(regular[1:]):
             return "table"
-    if width > 1 and count >= _REGULAR * len(rows) and len({*map(tuple, regular)}) >= 3:
+    if width > 1 and count >= _REGULAR_SHARE * len(rows) and len({*map(tuple, regular)}) >= 3:
         return "unclear"
-    words = re.findall(r"[^\s,;:|]+", text[:_PEEKED])
+    words = re.findall(r"[^\s,;:|]+", text[:_PEEKED_LENGTH])
     has_labels = _has_labels(text) or begins_with_labels(text)
     return "unclear" if 2 * sum(map(is_value, words)) > len(words) or has_labels else "text"
 
@@ -280,23 +280,23 @@ def judge(text: str) -> Verdict:
 def begins_with_labels(text: str) -> bool:
     """Return whether each line has one of a few labels, a blank and words, and no separator makes columns of them."""
     lines = _first_lines(text)
-    found = [match for line in lines if (match := LABELLED.fullmatch(line))]
+    found = [match for line in lines if (match := LABELLED_LINE.fullmatch(line))]
     labels = [match["label"] for match in found if any(map(str.isalpha, match["text"]))]
     # The first words of prose in small letters recur too, but less often.
     repeats = 10 if any(map(str.isalpha, labels)) else 3
     if len(labels) <= 0.9 * len(lines) or not 2 <= len({*labels}) <= len(labels) / repeats:
         return False
-    rows = _filled(text, _find_dialect(text))
+    rows = _filled_rows(text, _find_dialect(text))
     width, count = _usual_width(rows)
-    return width == 1 or count < _REGULAR * len(rows)
+    return width == 1 or count < _REGULAR_SHARE * len(rows)
 
 
 def _first_lines(text: str) -> set[str]:
     """Return the distinct lines at the beginning of a text, without empty ones and the last, which may be cut."""
-    return {line.strip() for line in text[:_PEEKED].split("\n")[:-1] if line.strip()}
+    return {line.strip() for line in text[:_PEEKED_LENGTH].split("\n")[:-1] if line.strip()}
 
 
-def _filled(text: str, dialect: _Dialect) -> list[list[str]]:
+def _filled_rows(text: str, dialect: _Dialect) -> list[list[str]]:
     """Return the first rows that are not empty."""
     return [row for row in _sample(text, dialect) if any(map(str.strip, row))]
 
@@ -340,7 +340,7 @@ def _score(text: str, dialect: _Dialect) -> float:
 
     A cell is clean if it is a value, or has none of the other separators.
     """
-    rows = _filled(text, dialect)
+    rows = _filled_rows(text, dialect)
     width, count = _usual_width(rows)
     if width < 2:
         return 0
@@ -372,5 +372,5 @@ def with_names(table: Table, path: Path) -> Table:
 def _name_lines(file: Path) -> list[str]:
     """Return the lines of a file without comments and empty lines, or none if it cannot be read."""
     # A list of values may continue on the next line.
-    text = re.sub(r",[ \t]*\n", ",", re.sub(r"\|.*", "", short_text(file, _NAMES_BYTES)))
+    text = re.sub(r",[ \t]*\n", ",", re.sub(r"\|.*", "", read_short_text(file, _NAMES_BYTES)))
     return [line.strip() for line in text.split("\n") if line.strip()]

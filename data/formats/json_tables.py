@@ -11,8 +11,8 @@ from fedbus.data.errors import TableError
 from fedbus.data.formats.layout import layout_of_cells
 from fedbus.data.tables.table import Table, as_column
 
-_LAYOUTS = 'write a list of records, such as [{"age": 30, "label": "a"}, …], or one record per line'
-_USER = "user"
+_LAYOUT_HINT = 'write a list of records, such as [{"age": 30, "label": "a"}, …], or one record per line'
+_USER_COLUMN = "user"
 """Name of the column with the users of a LEAF dataset."""
 
 
@@ -37,7 +37,7 @@ def read_json(source: str, text: str) -> Table:
             return _records(source, content)
         case {} if content:
             return _fields(source, content)
-    raise TableError(f"{source} has no table", hint=_LAYOUTS)
+    raise TableError(f"{source} has no table", hint=_LAYOUT_HINT)
 
 
 def _lines(source: str, text: str, problem: Exception) -> dict[int, Any]:
@@ -49,7 +49,7 @@ def _lines(source: str, text: str, problem: Exception) -> dict[int, Any]:
                 records[number] = json.loads(line)
             except (ValueError, RecursionError) as error:
                 if len(records) < 2:
-                    raise TableError(f"{source} is not JSON: {problem}", hint=_LAYOUTS) from problem
+                    raise TableError(f"{source} is not JSON: {problem}", hint=_LAYOUT_HINT) from problem
                 raise TableError(f"{source}, line {number} is not JSON: {error}", hint="correct the line") from error
     return records
 
@@ -58,7 +58,7 @@ def _records(source: str, records: Sequence[Any], numbers: Sequence[int] = ()) -
     if not all(isinstance(record, Mapping) for record in records):
         if all(isinstance(record, list) for record in records):
             return _rows(source, records)
-        raise TableError(f"{source} has values that are not records", hint=_LAYOUTS)
+        raise TableError(f"{source} has values that are not records", hint=_LAYOUT_HINT)
     nested = any(isinstance(value, Mapping) for record in records for value in record.values())
     flat = list(map(_flat, records)) if nested else records
     names = dict.fromkeys(name for record in flat for name in record)
@@ -81,7 +81,7 @@ def _rows(source: str, rows: Sequence[Any]) -> Table:
     layout = layout_of_cells(rows)
     width = len(layout.names) if layout else 0
     if layout is None or any(len(row) != width for row in rows[layout.first :]):
-        raise TableError(f"{source} has rows of unequal length", hint=_LAYOUTS)
+        raise TableError(f"{source} has rows of unequal length", hint=_LAYOUT_HINT)
     columns = dict(zip(layout.names, map(list, zip(*rows[layout.first :], strict=True)), strict=True))
     table = _table(source, columns, range(layout.first + 1, len(rows) + 1))
     return replace(table, nameless=layout.nameless, notes=layout.notes)
@@ -100,7 +100,7 @@ def _fields(source: str, fields: Mapping[str, Any]) -> Table:
     lists = [value for value in values if isinstance(value, list) and value and isinstance(value[0], Mapping)]
     if lists:
         return _records(source, max(lists, key=len))
-    raise TableError(f"{source} has no table", hint=_LAYOUTS)
+    raise TableError(f"{source} has no table", hint=_LAYOUT_HINT)
 
 
 def _leaf(source: str, users: Sequence[str], data: Mapping[str, Any]) -> Table:
@@ -116,14 +116,14 @@ def _leaf(source: str, users: Sequence[str], data: Mapping[str, Any]) -> Table:
                 owners += [str(user)] * len(x)
             case _:
                 raise TableError(f"{source}: the user {user!r} has no lists x and y of equal length")
-    table = _table(source, {"x": inputs, "y": labels, _USER: owners})
-    return replace(table, user=_USER)
+    table = _table(source, {"x": inputs, "y": labels, _USER_COLUMN: owners})
+    return replace(table, user=_USER_COLUMN)
 
 
 def _table(source: str, columns: Mapping[str, Sequence[Any]], numbers: Sequence[int] = ()) -> Table:
     arrays = {str(name): as_column(cells) for name, cells in columns.items()}
     if not arrays or not len(next(iter(arrays.values()))):
-        raise TableError(f"{source} has no rows", hint=_LAYOUTS)
+        raise TableError(f"{source} has no rows", hint=_LAYOUT_HINT)
     spread: dict[str, Any] = {}
     for name, column in arrays.items():
         # Texts in lists are separate columns: LEAF's tweets have an id, a date, an author and the text.

@@ -1,4 +1,4 @@
-"""Find a table in the rows of a file, as people and spreadsheets arrange them.
+"""Find the header and the data among the rows of a file, which may also have titles, units and totals.
 
 Titles, units, empty rows, totals and repeated headers are not part of the table.
 """
@@ -15,14 +15,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.errors import incomplete_table
+from fedbus.data.errors import incomplete_table_error
 from fedbus.data.tables.marks import is_gap, is_index, is_value
 from fedbus.data.tables.notation import has_unit, is_date, numbers_in
 from fedbus.data.tables.spellings import plain
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import count_of, quoted
 
-_STEPS = 9
+_MONOTONIC_STEPS = 9
 """Number of rising or falling steps in a row of numbers that are no chance, such as the wavelengths of a spectrum."""
 SAMPLE_ROWS = 200
 """Rows that are read to find separator and header. They are enough to see what recurs, and take milliseconds."""
@@ -34,7 +34,7 @@ _LAST_ROWS = 3
 
 
 @dataclass(frozen=True)
-class Layout:
+class TableLayout:
     """Where the rows begin, and what the columns are called.
 
     Attributes:
@@ -52,7 +52,7 @@ class Layout:
     notes: tuple[str, ...] = ()
 
 
-def find_layout(rows: Sequence[Sequence[str]]) -> Layout | None:
+def find_layout(rows: Sequence[Sequence[str]]) -> TableLayout | None:
     """Find the header in the first rows of a table. Return `None` if all are empty.
 
     Titles above the header and a row of units below it are skipped. If the first row has the same kind of cells as the
@@ -71,7 +71,7 @@ def find_layout(rows: Sequence[Sequence[str]]) -> Layout | None:
     if not _is_header(header, below):
         names = tuple(f"column {number}" for number in range(1, max(width, len(header)) + 1))
         notes.append(f"the table has no header, so its columns are called {names[0]} to {names[-1]}")
-        return Layout(filled[0], names, notes=tuple(notes))
+        return TableLayout(filled[0], names, notes=tuple(notes))
     first = filled[0] + 1
     if all(map(is_value, filter(None, header))):
         notes.append(
@@ -82,12 +82,12 @@ def find_layout(rows: Sequence[Sequence[str]]) -> Layout | None:
         units = " ".join(filter(None, below[0]))
         notes.append(f"row {first} has the units of the columns and was skipped: {quoted(units)}")
     names, nameless = _names(header, below, width)
-    if repeated := [name for name in names if name not in nameless and name not in map(_one_line, header)]:
+    if repeated := [name for name in names if name not in nameless and name not in map(_plain_name, header)]:
         notes.append(f"several columns have the same name, so they were numbered: {quoted(repeated[0])}")
-    return Layout(first, names, nameless, tuple(header), tuple(notes))
+    return TableLayout(first, names, nameless, tuple(header), tuple(notes))
 
 
-def layout_of_cells(rows: Sequence[Sequence[Any]]) -> Layout | None:
+def layout_of_cells(rows: Sequence[Sequence[Any]]) -> TableLayout | None:
     """Find the header in rows whose cells have types, as in JSON and spreadsheets. Return `None` if all are empty."""
     return find_layout([[as_text(cell) or "" for cell in row] for row in rows[:SAMPLE_ROWS]])
 
@@ -146,8 +146,8 @@ def _are_numbered(columns: Sequence[tuple[str, Sequence[str]]]) -> bool:
     if _are_years(names):
         return bool(np.all(steps > 0)) and not _are_years(below)
     if len(steps) and np.all(steps == 1) and np.all(names % 1 == 0):
-        return not np.all(next_steps == 1) or len(steps) >= _STEPS
-    return len(steps) >= _STEPS and _is_monotonic(steps) and not _is_monotonic(next_steps)
+        return not np.all(next_steps == 1) or len(steps) >= _MONOTONIC_STEPS
+    return len(steps) >= _MONOTONIC_STEPS and _is_monotonic(steps) and not _is_monotonic(next_steps)
 
 
 def _are_years(numbers: NDArray[np.float64]) -> bool:
@@ -182,7 +182,7 @@ def _has_values(rows: Sequence[Sequence[str]], column: int) -> bool:
 
 def _names(header: Sequence[str], below: Sequence[Sequence[str]], width: int) -> tuple[tuple[str, ...], frozenset[str]]:
     """Return a unique name for each column, and which names are invented."""
-    names = [_one_line(name) for name in header]
+    names = [_plain_name(name) for name in header]
     if len(names) == width - 1 and _has_row_names(below, width):
         # R writes the names of the rows into a first column without a header.
         names.insert(0, "")
@@ -209,11 +209,11 @@ def _has_row_names(rows: Sequence[Sequence[str]], width: int) -> bool:
     )
 
 
-def _one_line(name: str) -> str:
+def _plain_name(name: str) -> str:
     return " ".join(plain(name).split())
 
 
-def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: Layout, *, commas: bool = False) -> Table:
+def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout, *, commas: bool = False) -> Table:
     """Return a table of the columns below a header, in which empty cells are "" or None.
 
     `source` is the path of the file, for messages. `commas` is true if commas separate its cells.
@@ -231,7 +231,7 @@ def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: Layout, *, 
         kept[repeated] = False
         notes.append(f"skipped {count_of(len(repeated), 'repeated header')}")
     if not kept.any():
-        raise incomplete_table(source, "rows below its header")
+        raise incomplete_table_error(source, "rows below its header")
     table = Table(
         source,
         dict(zip(layout.names, columns, strict=True)),
@@ -248,7 +248,7 @@ def _is_empty(cell: Any) -> bool:
     return cell is None or (isinstance(cell, str) and (not cell or cell.isspace()))
 
 
-def _repeated_headers(columns: Sequence[NDArray[Any]], layout: Layout) -> list[int]:
+def _repeated_headers(columns: Sequence[NDArray[Any]], layout: TableLayout) -> list[int]:
     named = [(column, name) for column, name in zip(columns, layout.header, strict=False) if name]
     if len(named) < 2:
         return []

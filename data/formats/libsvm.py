@@ -12,13 +12,13 @@ from fedbus.data.wording import quoted
 
 _NUMBER = r"[-+]?(?:\d++\.?\d*+|\.\d++)(?:[eE][-+]?\d++)?"
 _ROW = re.compile(rf"\s*(?P<label>{_NUMBER})(?:\s+qid:\d+)?(?P<pairs>(?:\s+\d{{1,9}}:{_NUMBER})*+)\s*(?:#.*)?")
-_PEEKED = 20
+_PEEKED_LINES = 20
 """Lines that show whether a text has this format."""
 
 
 def is_libsvm(text: str) -> bool:
     """Return whether a text begins with rows such as `+1 3:0.5 7:1`."""
-    lines = [line for line in text.lstrip().split("\n", _PEEKED)[:_PEEKED] if line.strip()]
+    lines = [line for line in text.lstrip().split("\n", _PEEKED_LINES)[:_PEEKED_LINES] if line.strip()]
     rows = [_ROW.fullmatch(line) for line in lines]
     # A single pair may be a time of day.
     return all(rows) and any(row and row["pairs"].count(":") > 1 for row in rows)

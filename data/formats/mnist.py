@@ -10,7 +10,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.compression import UNREADABLE, read_unpacked
+from fedbus.data.compression import READ_ERRORS, read_unpacked
 from fedbus.data.dataset import ImageEntry
 from fedbus.data.errors import IdxError, reading
 from fedbus.data.examples import Examples
@@ -30,7 +30,7 @@ def read_idx(path: Path, *, rank: int) -> NDArray[np.uint8]:
     Raises IdxError if the file cannot be read, is not IDX, has another type or rank, has more than 256 MiB, or does not
     have the length that its header gives.
     """
-    with reading(path, IdxError, *UNREADABLE):
+    with reading(path, IdxError, *READ_ERRORS):
         content = read_unpacked(path, _MAX_BYTES + 1)
     if len(content) > _MAX_BYTES:
         raise IdxError(f"{path} has more than {_MAX_BYTES} bytes")

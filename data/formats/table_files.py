@@ -7,13 +7,13 @@ import zipfile
 from pathlib import Path
 from typing import Literal
 
-from fedbus.data.compression import UNREADABLE, read_unpacked, unpacked_name
-from fedbus.data.encodings import beginning, decode
+from fedbus.data.compression import READ_ERRORS, read_unpacked, unpacked_name
+from fedbus.data.encodings import decode, read_beginning
 from fedbus.data.errors import TableError, reading
 from fedbus.data.formats.arff import is_arff, read_arff
 from fedbus.data.formats.arrays import array_format, read_arrays
 from fedbus.data.formats.delimited import (
-    LABELLED,
+    LABELLED_LINE,
     Verdict,
     begins_with_labels,
     judge,
@@ -28,11 +28,11 @@ from fedbus.data.formats.text_files import is_chat
 from fedbus.data.formats.typed_tables import read_parquet, read_spreadsheet
 from fedbus.data.tables.table import Table, as_column
 
-_Format = Literal["arrays", "parquet", "spreadsheet", "text"]
-_JSON = (".json", ".jsonl", ".ndjson")
-_TEXT_ENDINGS = (".csv", ".tsv", ".tab", ".arff", *_JSON)
+_FileFormat = Literal["arrays", "parquet", "spreadsheet", "text"]
+_JSON_ENDINGS = (".json", ".jsonl", ".ndjson")
+_TEXT_ENDINGS = (".csv", ".tsv", ".tab", ".arff", *_JSON_ENDINGS)
 """Endings of text files that always are tables."""
-ENDINGS = (*_TEXT_ENDINGS, ".npz", ".parquet", ".pq", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
+TABLE_ENDINGS = (*_TEXT_ENDINGS, ".npz", ".parquet", ".pq", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 """Endings of files that always are tables. Others, such as `.txt` and `.data`, are if their text clearly is one."""
 MAX_BYTES = 1 << 30
 """Maximum bytes of a text file with a table. Preparing a CSV file takes about 20 times as much memory, and a
@@ -45,13 +45,13 @@ _FASTTEXT = re.compile(r"__label__(?P<label>\S+)\s+(?!\s|__label__)(?P<text>.*)"
 
 def has_table(path: Path) -> bool:
     """Return whether a file is a table, by its ending or else by its content."""
-    if path.suffix.lower() in ENDINGS:
+    if path.suffix.lower() in TABLE_ENDINGS:
         return True
     if not path.is_file():
         # Reading a pipe could block forever.
         return False
     try:
-        return _format(path) != "text" or verdict_on(path) == "table"
+        return _detect_format(path) != "text" or verdict_on(path) == "table"
     except (TableError, OSError):
         return False
 
@@ -68,7 +68,7 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
     not installed.
     """
     try:
-        format_ = _format(path)
+        format_ = _detect_format(path)
     except OSError as error:
         raise TableError(f"cannot read {path}: {error.strerror}") from error
     match format_:
@@ -81,9 +81,9 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
     return unpack_lists(_read_text_table(path, encoding=encoding))
 
 
-def _format(path: Path) -> _Format:
+def _detect_format(path: Path) -> _FileFormat:
     """Return the format of a file by its first bytes. Raise TableError for an archive without a table."""
-    start = beginning(path)
+    start = read_beginning(path)
     if start.startswith(b"PAR1"):
         return "parquet"
     if start.startswith(b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"):
@@ -109,7 +109,7 @@ def verdict_on(path: Path) -> Verdict:
         # The last line may be incomplete. Characters of UTF-16 have two bytes.
         end = start.rfind(b"\n") & ~1 if len(start) == _PEEK_BYTES else len(start)
         text = decode(start[:end]).text
-    except (*UNREADABLE, UnicodeError):
+    except (*READ_ERRORS, UnicodeError):
         return "text"
     if is_arff(text) or _RECORDS.match(text) or _FASTTEXT.match(text):
         return "table"
@@ -121,7 +121,7 @@ def _read_text_table(path: Path, *, encoding: str | None = None) -> Table:
     """Read the table of a text file. Raise TableError if the file cannot be read, is too large or has no table."""
     try:
         content = read_unpacked(path, MAX_BYTES + 1) if path.stat().st_size <= MAX_BYTES else None
-    except UNREADABLE as error:
+    except READ_ERRORS as error:
         raise TableError(f"cannot read {path}: {getattr(error, 'strerror', None) or error}") from error
     if content is None or len(content) > MAX_BYTES:
         raise TableError(
@@ -137,7 +137,7 @@ def _table_of_text(path: Path, text: str) -> Table:
     source, name = str(path), unpacked_name(path)
     if re.match(r"\s*<[!?]?[A-Za-z-]+[\s>]", text) and (name.suffix.lower() in _TEXT_ENDINGS or "</" in text):
         raise TableError(f"{path} is a web page", hint="open it in a spreadsheet program, and save it as .xlsx or .csv")
-    if name.suffix.lower() in _JSON or _RECORDS.match(text):
+    if name.suffix.lower() in _JSON_ENDINGS or _RECORDS.match(text):
         return read_json(source, text)
     if is_arff(text):
         return read_arff(source, text)
@@ -145,7 +145,7 @@ def _table_of_text(path: Path, text: str) -> Table:
         return _read_labelled(source, text, _FASTTEXT)
     text, notes = without_comments(text)
     if name.suffix.lower() not in _TEXT_ENDINGS and not is_libsvm(text) and begins_with_labels(text):
-        return _read_labelled(source, text, LABELLED).noting(*notes)
+        return _read_labelled(source, text, LABELLED_LINE).noting(*notes)
     table = read_libsvm(source, text) if is_libsvm(text) else with_names(read_delimited(source, text), name)
     return table.noting(*notes)
 

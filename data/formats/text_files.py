@@ -8,14 +8,14 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice, pairwise
 from pathlib import Path
 
-from fedbus.data.encodings import AS_UTF8, decode
+from fedbus.data.encodings import ENCODING_HINT, decode
 from fedbus.data.errors import TextError, reading
 from fedbus.data.file_access import files_below
 from fedbus.data.wording import Note, count_of, printable, some_of
 
 _Speech = tuple[str, str]
 """The name of a person, and what this person says. Text without a known person has the name ""."""
-_PEEKED = 200
+_PEEKED_LINES = 200
 """Lines that show whether a text is a chat."""
 _BLANK = "[ \u00a0\u202f]"
 _DATE = r"\d{1,4}[./-]\d{1,2}[./-]\d{1,4}\.?"
@@ -26,22 +26,22 @@ _WHATSAPP = re.compile(
     rf"\u200e?(?:\[{_STAMP}\]|{_STAMP}{_BLANK}[-–]){_BLANK}(?:(?P<name>[^:]{{1,60}}):(?:{_BLANK}|$))?(?P<text>.*)"
 )
 _IRC = re.compile(rf"(?:\[?(?:{_DATE}[ T])?{_TIME}\]?\s+)?<[ @+%&~]?(?P<name>[^\s<>/]{{1,60}})>\s+(?P<text>.*)")
-_OMITTED = re.compile(r"\u200e?<[^<>]{3,60}>|\u200e.{1,60}")
+_MEDIA_MARK = re.compile(r"\u200e?<[^<>]{3,60}>|\u200e.{1,60}")
 """Stands for a photo or another file, such as `<Media omitted>`, in the language of the phone."""
 Texts = Mapping[str, str]
 """Text by user. Text without a known user has the key ""."""
-_SHOWN = 80
+_SHOWN_LENGTH = 80
 """Maximum characters of a line in a message."""
-_WHOLE_LINES = 0.1
+_WHOLE_LINE_SHARE = 0.1
 """Smallest share of whole lines among those that begin with the name of a speaker, if names have lines of their own.
 
 In plays with names before the speech, a few are followed by a line break.
 """
-_PARAGRAPHS = 0.95
+_PARAGRAPH_SHARE = 0.95
 """Smallest share of paragraphs that begin with a speaker in a play whose speeches are paragraphs."""
 _NAME_WORDS = 4
 """Longer names, in words, look like sentences."""
-_SENTENCES = 0.1
+_SENTENCE_SHARE = 0.1
 """Share of speakers that look like sentences and speak once, above which the pattern is probably too wide."""
 
 
@@ -61,7 +61,7 @@ def _chat_speeches(text: str) -> list[_Speech] | None:
     speeches: list[tuple[str, list[str]]] = []
     for line in text.splitlines():
         if match := pattern.match(line):
-            speeches.append((match["name"] or "", [] if _OMITTED.fullmatch(match["text"]) else [match["text"]]))
+            speeches.append((match["name"] or "", [] if _MEDIA_MARK.fullmatch(match["text"]) else [match["text"]]))
         elif speeches and pattern is _WHATSAPP:
             # Messages can have several lines. In IRC, such lines say who comes and goes.
             speeches[-1][1].append(line)
@@ -70,7 +70,7 @@ def _chat_speeches(text: str) -> list[_Speech] | None:
 
 def _pattern(text: str) -> re.Pattern[str] | None:
     """Return the pattern of a message if most messages at the beginning of a text have it, or else None."""
-    lines = list(islice((line for line in text[: _PEEKED * 1_000].splitlines() if line.strip()), _PEEKED))
+    lines = list(islice((line for line in text[: _PEEKED_LINES * 1_000].splitlines() if line.strip()), _PEEKED_LINES))
     for pattern in (_WHATSAPP, _IRC):
         found = [match for line in lines if (match := pattern.match(line))]
         if len({match["name"] for match in found} - {None}) < 2:
@@ -110,7 +110,7 @@ def read_texts(
     files = [entry.path for entry in files_below(source, leave_out=leave_out)] if source.is_dir() else [source]
     contents: dict[Path, str] = {}
     for file in files:
-        with reading(file, TextError, OSError, ValueError, LookupError, hint=AS_UTF8):
+        with reading(file, TextError, OSError, ValueError, LookupError, hint=ENCODING_HINT):
             contents[file], guess = decode(file.read_bytes(), encoding)
         if guess:
             note(f"{file} {guess}")
@@ -134,13 +134,13 @@ def read_texts(
         first_line = next((line for text in contents.values() for line in text.splitlines() if line.strip()), "")
         raise TextError(
             f"--user-pattern {speaker!r} matches at the beginning of no line with text on or below it; "
-            f"the first line is {first_line[:_SHOWN]!r}",
+            f"the first line is {first_line[:_SHOWN_LENGTH]!r}",
             hint="for example, '(.+):' matches 'ROMEO:' above or before his speech",
         )
-    return joined(texts, users)
+    return join_texts(texts, users)
 
 
-def joined(texts: Sequence[str | None], users: Sequence[str | None]) -> Texts:
+def join_texts(texts: Sequence[str | None], users: Sequence[str | None]) -> Texts:
     """Join the texts of each user, separated by line breaks."""
     by_user: defaultdict[str, list[str]] = defaultdict(list)
     for text, user in zip(texts, users, strict=True):
@@ -160,7 +160,7 @@ def _speeches(contents: Mapping[Path, str], speaker: re.Pattern[str], note: Note
     lines = [line for text in contents.values() for line in text.splitlines()]
     whole = [match for line in lines if (match := speaker.fullmatch(line))]
     beginnings = sum(speaker.match(line) is not None for line in lines)
-    find = speaker.fullmatch if len(whole) >= _WHOLE_LINES * beginnings else speaker.match
+    find = speaker.fullmatch if len(whole) >= _WHOLE_LINE_SHARE * beginnings else speaker.match
     said = [match for match in whole if speaker.groups and match[1] and re.search(r"\w", match[0][match.end(1) :])]
     if find == speaker.fullmatch and 2 * len(said) > len(whole):
         note(
@@ -171,12 +171,14 @@ def _speeches(contents: Mapping[Path, str], speaker: re.Pattern[str], note: Note
     if spoken:
         note(
             f"--user-pattern also matches {count_of(len(spoken), 'line')} inside paragraphs, such as "
-            f"{min(spoken)[:_SHOWN]!r}; such a line stays speech, unless you put an empty line above it"
+            f"{min(spoken)[:_SHOWN_LENGTH]!r}; such a line stays speech, unless you put an empty line above it"
         )
     speeches = {file: _speeches_in(text, find, spoken) for file, text in contents.items()}
     turns = Counter(name for found in speeches.values() for name, _ in found if name)
-    sentences = [name[:_SHOWN] for name, count in turns.items() if count == 1 and len(name.split()) > _NAME_WORDS]
-    if len(sentences) > _SENTENCES * len(turns):
+    sentences = [
+        name[:_SHOWN_LENGTH] for name, count in turns.items() if count == 1 and len(name.split()) > _NAME_WORDS
+    ]
+    if len(sentences) > _SENTENCE_SHARE * len(turns):
         note(
             f"the names of {len(sentences):,} of {count_of(len(turns), 'user')} look like sentences and occur once: "
             f"{some_of(sentences, 2)}; for names in capitals, use a narrower --user-pattern, such as '([A-Z ]+):'"
@@ -192,7 +194,7 @@ def _inside_speeches(texts: Collection[str], speaker: re.Pattern[str]) -> set[st
             if line.strip():
                 (inner if above.strip() else first).append(line)
     names, others = [*filter(speaker.fullmatch, first)], [*filter(speaker.fullmatch, inner)]
-    if len(names) < _PARAGRAPHS * len(first) or len(names) <= 2 * len(others):
+    if len(names) < _PARAGRAPH_SHARE * len(first) or len(names) <= 2 * len(others):
         return set()
     return {line for line in others if not line.isupper()}.difference(names)
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import numpy as np
 
-from fedbus.data.errors import TableError, importing, incomplete_table, reading
+from fedbus.data.errors import TableError, importing, incomplete_table_error, reading
 from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.formats.layout import layout_of_cells, tidy_table
 from fedbus.data.formats.part_names import WHOLE, group_by_part
@@ -25,7 +25,7 @@ from fedbus.data.tables.table import Table, as_column, check_shape, object_colum
 from fedbus.data.wording import some_of
 
 _STATE, _FEATURES, _SPLITS = "state.json", "dataset_info.json", "dataset_dict.json"
-_GROWTH = 2_000
+_MEMORY_PER_BYTE = 2_000
 """Most bytes of memory for a byte of a file. Parquet stores a word in a few bits, and Python in about 60 bytes."""
 
 
@@ -34,20 +34,20 @@ def read_spreadsheet(path: Path, *, sheet: str | None = None) -> Table:
 
     Numbers, dates and truth values keep their type. Raises TableError if the file cannot be read or has no such sheet.
     """
-    read = partial(_spreadsheet, sheet=sheet)
-    return _in_child(read, path, "python_calamine", hint="open it and save it again as .xlsx or .csv")
+    read = partial(_load_spreadsheet, sheet=sheet)
+    return _read_with_child(read, path, "python_calamine", hint="open it and save it again as .xlsx or .csv")
 
 
-def _in_child(read: Callable[[Path], Table], path: Path, package: str, *, hint: str) -> Table:
+def _read_with_child(read: Callable[[Path], Table], path: Path, package: str, *, hint: str) -> Table:
     """Return the table that a child process reads with a package. Raise TableError if that fails."""
     with reading(path, TableError, OSError, hint=hint):
-        table = read_in_child(read, path, growth=_GROWTH, packages=[package])
+        table = read_in_child(read, path, growth=_MEMORY_PER_BYTE, packages=[package])
         for name, column in table.columns.items():
             check_shape(path, name, column.shape)
     return table
 
 
-def _spreadsheet(path: Path, sheet: str | None) -> Table:
+def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
     import python_calamine
 
     # The format is found in the content, because some files have the ending of another one.
@@ -78,7 +78,7 @@ def _spreadsheet(path: Path, sheet: str | None) -> Table:
 def _sheet_table(source: str, rows: list[list[Any]]) -> Table:
     layout = layout_of_cells(rows)
     if layout is None:
-        raise incomplete_table(source)
+        raise incomplete_table_error(source)
     columns = [object_column([row[index] for row in rows[layout.first :]]) for index in range(len(layout.names))]
     table = tidy_table(source, columns, layout)
     return table.with_columns({name: as_column(cells.tolist()) for name, cells in table.columns.items()})
@@ -90,10 +90,10 @@ def read_parquet(path: Path) -> Table:
     Raises SourceMissingError without polars, and TableError if the file cannot be read.
     """
     with importing("polars", "reading Parquet files", "parquet"):
-        return _in_child(_parquet, path, "polars", hint="write the file again, or as CSV")
+        return _read_with_child(_load_parquet, path, "polars", hint="write the file again, or as CSV")
 
 
-def _parquet(path: Path) -> Table:
+def _load_parquet(path: Path) -> Table:
     import polars
 
     frame = polars.read_parquet(path)
@@ -136,7 +136,7 @@ def read_saved(folder: Path) -> dict[str, Table]:
     """
     if not (folder / _SPLITS).is_file():
         return {WHOLE: _read_split(folder)}
-    splits = [name for name in _json(folder / _SPLITS).get("splits", []) if Path(name).name == name != ".."]
+    splits = [name for name in _read_json(folder / _SPLITS).get("splits", []) if Path(name).name == name != ".."]
     groups = {WHOLE: splits} if len(splits) == 1 else {**group_by_part(splits), WHOLE: []}
     if max(map(len, groups.values())) != 1:
         raise TableError(
@@ -147,10 +147,10 @@ def read_saved(folder: Path) -> dict[str, Table]:
 
 
 def _read_split(folder: Path) -> Table:
-    features = _json(folder / _FEATURES).get("features") or {}
-    files = [folder / file["filename"] for file in _json(folder / _STATE).get("_data_files", [])]
+    features = _read_json(folder / _FEATURES).get("features") or {}
+    files = [folder / file["filename"] for file in _read_json(folder / _STATE).get("_data_files", [])]
     with importing("nanoarrow", "reading a folder saved by the library datasets", "arrow"):
-        tables = [_in_child(_arrow, file, "nanoarrow", hint="save the dataset again") for file in files]
+        tables = [_read_with_child(_load_arrow, file, "nanoarrow", hint="save the dataset again") for file in files]
     batches = [table.columns for table in tables if table.columns]
     if not batches:
         raise TableError(f"{folder} has no rows")
@@ -160,7 +160,7 @@ def _read_split(folder: Path) -> Table:
     return Table(str(folder), {**columns, **pixels}, classes=_class_names(features))
 
 
-def _arrow(file: Path) -> Table:
+def _load_arrow(file: Path) -> Table:
     """Return the columns of an Arrow stream. nanoarrow needs a fiftieth of pyarrow's disk space."""
     import nanoarrow
 
@@ -189,7 +189,7 @@ def _is_pixels(feature: Any) -> bool:
     return isinstance(feature, dict) and feature.get("_type") in ("Array2D", "Array3D") and feature["dtype"] == "uint8"
 
 
-def _json(path: Path) -> dict[str, Any]:
+def _read_json(path: Path) -> dict[str, Any]:
     with reading(path, TableError, OSError, ValueError, RecursionError, hint="save the dataset again"):
         content = json.loads(path.read_text(encoding="utf-8"))
     if not isinstance(content, dict):

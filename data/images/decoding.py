@@ -28,16 +28,16 @@ MAX_JPEG_PIXELS = 500_000_000
 500 megapixels take about two seconds, although such a file can have less than 10 MB."""
 _WHOLE_PIXELS = 50_000_000
 """Images with more pixels are reduced by a whole number as early as possible, because later steps need copies."""
-_SMALLER = f"make the image smaller, or save it as JPEG, which may have {MAX_JPEG_PIXELS:,}"
-_TRANSPARENT = {"RGBA", "LA", "PA", "RGBa", "La"}
+_SIZE_HINT = f"make the image smaller, or save it as JPEG, which may have {MAX_JPEG_PIXELS:,}"
+_ALPHA_MODES = {"RGBA", "LA", "PA", "RGBa", "La"}
 """Pillow's modes with an alpha channel."""
-_DEEP = {"I", "I;16", "I;16L", "I;16B", "I;16N", "F"}
+_DEEP_MODES = {"I", "I;16", "I;16L", "I;16B", "I;16N", "F"}
 """Pillow's modes for grey images with more than 8 bits per pixel."""
-_GREY = {"1", "L", "LA", "La", *_DEEP}
+_GREY_MODES = {"1", "L", "LA", "La", *_DEEP_MODES}
 """Pillow's modes without colours."""
-_EXTERNAL = {"EPS"}
+_EXTERNAL_FORMATS = {"EPS"}
 """Formats for which Pillow starts an external program."""
-_ROWS = 256
+_BLOCK_ROWS = 256
 """Rows that are scaled at once, which bounds the memory for floating-point copies."""
 _NO_MEASUREMENT = 1e30
 """Larger values mark pixels without a measurement, such as -3.4e38 in images of the earth."""
@@ -86,7 +86,7 @@ def read_image(
     for which Pillow starts an external program.
     """
     with _opened(source) as image:
-        return _resized(_eight_bits(_upright(image), grey_range), target, resizing)
+        return _resized(_eight_bits(_decode_upright(image), grey_range), target, resizing)
 
 
 def open_upright(source: Path | IO[bytes]) -> tuple[Image.Image, tuple[int, int]]:
@@ -98,7 +98,7 @@ def open_upright(source: Path | IO[bytes]) -> tuple[Image.Image, tuple[int, int]
     """
     with _opened(source) as image:
         width, height = image.size
-        upright = _upright(image)
+        upright = _decode_upright(image)
         if (upright.width < upright.height) != (width < height):
             width, height = height, width
         return _with_channels(_eight_bits(upright, None), 3), (width, height)
@@ -111,7 +111,7 @@ def read_levels(source: Path | IO[bytes]) -> Levels | None:
     `read_image`.
     """
     with _opened(source) as image:
-        return _levels_of(image) if image.mode in _DEEP else None
+        return _levels_of(image) if image.mode in _DEEP_MODES else None
 
 
 def read_shape(source: Path | IO[bytes]) -> tuple[int, int]:
@@ -120,7 +120,7 @@ def read_shape(source: Path | IO[bytes]) -> tuple[int, int]:
     Raises ImageFileError in the same cases as `read_image`, except if only the pixels are damaged.
     """
     with _opened(source) as image:
-        return min(image.size), 1 if image.mode in _GREY else 3
+        return min(image.size), 1 if image.mode in _GREY_MODES else 3
 
 
 @cache
@@ -155,7 +155,7 @@ def _opened(source: Path | IO[bytes]) -> Iterator[Image.Image]:
     except UnidentifiedImageError:
         raise ImageFileError("not an image that Pillow can read") from None
     except Image.DecompressionBombError:
-        raise ImageFileError(f"more than {MAX_PIXELS:,} pixels; {_SMALLER}") from None
+        raise ImageFileError(f"more than {MAX_PIXELS:,} pixels; {_SIZE_HINT}") from None
     except Exception as error:
         # Pillow's decoders raise many types of exceptions for damaged files.
         raise ImageFileError(f"damaged: {error or type(error).__name__}"[:300]) from error
@@ -180,15 +180,15 @@ def _check_size(image: Image.Image) -> None:
     # A progressive JPEG file can only be decoded in full.
     jpeg = image.format in ("JPEG", "MPO") and not image.info.get("progressive")
     if width * height > (MAX_JPEG_PIXELS if jpeg else MAX_PIXELS):
-        limit = f"more than {MAX_JPEG_PIXELS:,}" if jpeg else f"more than {MAX_PIXELS:,}; {_SMALLER}"
+        limit = f"more than {MAX_JPEG_PIXELS:,}" if jpeg else f"more than {MAX_PIXELS:,}; {_SIZE_HINT}"
         raise ImageFileError(f"{width}x{height} pixels are {limit}")
     if not width or not height:
         raise ImageFileError("no pixels")
-    if image.format in _EXTERNAL:
+    if image.format in _EXTERNAL_FORMATS:
         raise ImageFileError(f"{image.format} files need an external program; convert them first")
 
 
-def _upright(image: Image.Image) -> Image.Image:
+def _decode_upright(image: Image.Image) -> Image.Image:
     """Decode an image and rotate it upright. A very large JPEG image is reduced while it is decoded."""
     if (factor := _reduction(image)) > 1 and isinstance(image, JpegImageFile):
         image.draft(None, (image.width // factor, image.height // factor))
@@ -198,7 +198,7 @@ def _upright(image: Image.Image) -> Image.Image:
 
 def _eight_bits(image: Image.Image, grey_range: Callable[[], GreyRange] | None) -> Image.Image:
     """Convert an image to 8 bits per channel, and reduce it if it is very large."""
-    if image.mode in _DEEP:
+    if image.mode in _DEEP_MODES:
         # Pillow's own conversion would clip at 255.
         image = _scaled_to_eight_bits(image, _levels_of(image).range() if grey_range is None else grey_range())
     if (factor := _reduction(image)) > 1:
@@ -252,7 +252,7 @@ def _with_channels(image: Image.Image, channels: int) -> Image.Image:
 
 
 def _has_transparency(image: Image.Image) -> bool:
-    return image.mode in _TRANSPARENT or "transparency" in image.info
+    return image.mode in _ALPHA_MODES or "transparency" in image.info
 
 
 def _levels_of(image: Image.Image) -> Levels:
@@ -269,8 +269,8 @@ def _scaled_to_eight_bits(image: Image.Image, grey_range: GreyRange) -> Image.Im
     pixels: NDArray[Any] = np.asarray(image)
     scaled = np.empty(pixels.shape, np.uint8)
     factor = 255 / (grey_range.white - grey_range.black)
-    for first in range(0, len(pixels), _ROWS):
-        values = pixels[first : first + _ROWS].astype(np.float64)
+    for first in range(0, len(pixels), _BLOCK_ROWS):
+        values = pixels[first : first + _BLOCK_ROWS].astype(np.float64)
         values[~(np.abs(values) < _NO_MEASUREMENT)] = grey_range.black
-        scaled[first : first + _ROWS] = np.clip(np.rint((values - grey_range.black) * factor), 0, 255)
+        scaled[first : first + _BLOCK_ROWS] = np.clip(np.rint((values - grey_range.black) * factor), 0, 255)
     return Image.fromarray(scaled)

@@ -29,7 +29,7 @@ DEFAULT_DISTANCE = 6
 """Maximum number of different bits. Unrelated images differ in about 32 of 64, re-encoded or resized ones in 0 to 4."""
 _COLOUR_DISTANCE = 40.0
 """Maximum difference between the mean values (0 to 255) of two images in any colour channel."""
-_BLOCK = 512
+_BLOCK_IMAGES = 512
 """Number of images that are compared with all later ones in one step. It bounds the memory for the distances."""
 
 
@@ -203,15 +203,15 @@ def _pairs(images: Sequence[_Fingerprint], distance: int) -> Iterator[tuple[int,
     indices = np.array(sorted(first_of.values()), dtype=np.int64)
     bits = np.array([images[index].bits for index in indices], dtype=np.uint64)
     colours = np.array([images[index].colour for index in indices], dtype=np.float64).reshape(-1, 3)
-    for start in range(0, len(indices), _BLOCK):
-        yield from _near(indices, bits, colours, start, distance)
+    for start in range(0, len(indices), _BLOCK_IMAGES):
+        yield from _near_pairs(indices, bits, colours, start, distance)
 
 
-def _near(
+def _near_pairs(
     indices: NDArray[np.int64], bits: NDArray[np.uint64], colours: NDArray[np.float64], start: int, distance: int
 ) -> Iterator[tuple[int, int]]:
     """Yield index pairs of near duplicates. The first image is in the block at `start`, the second follows it."""
-    block = slice(start, start + _BLOCK)
+    block = slice(start, start + _BLOCK_IMAGES)
     close = np.bitwise_count(bits[block, None] ^ bits[None, start:]) <= distance
     for row, column in zip(*np.nonzero(close), strict=True):
         first, second = start + row, start + column

@@ -38,7 +38,7 @@ from fedbus.data.wording import Progress, some_of
 
 FLUSH_BYTES = 16 * 1024 * 1024
 """Bytes of decoded images that are collected before they are written."""
-_GROWTH = 1.05
+_JOURNAL_GROWTH = 1.05
 """Growth of the number of images after which the journal is written again. Writing it with every file would take most
 of the time for 100,000 images. A crash loses a twentieth of the images, or `FLUSH_BYTES` if these are more."""
 PHOTO_SIZE = 64
@@ -46,9 +46,9 @@ PHOTO_SIZE = 64
 phone."""
 LONG_SIDE = 256
 """Maximum pixels of the longer side of oblong images. Spectrograms often have 64 to 256 positions in time."""
-_LONGER_THAN_PHOTOS = 1.8
+_MAX_PHOTO_RATIO = 1.8
 """Images are not photos if the longer side is this many times the shorter one. Photos have up to 16:9."""
-_MEASURED = 50
+_MEASURED_IMAGES = 50
 """Number of images whose size is measured."""
 
 
@@ -109,7 +109,7 @@ def prepare(
         _check_replaceable(directory, manifest, target, by_name)
     start = next((name for name in earlier if _can_continue(earlier[name], target, by_name)), None)
     old_files = {part.path for manifest in earlier.values() for part in manifest.parts}
-    preparation = _Preparation(directory, target, sources, progress, used_files=set(old_files))
+    preparation = _DatasetWriter(directory, target, sources, progress, used_files=set(old_files))
     if start is not None:
         preparation.continue_from(earlier[start], by_name)
     try:
@@ -123,7 +123,7 @@ def prepare(
     preparation.flush()
     manifest = preparation.manifest()
     if not manifest.images:
-        raise _none_readable(len(sources), manifest.skipped)
+        raise _no_images_error(len(sources), manifest.skipped)
     write_manifest(directory / MANIFEST_NAME, manifest)
     for path in old_files.difference(part.path for part in manifest.parts):
         (directory / path).unlink(missing_ok=True)
@@ -174,10 +174,10 @@ def check_readable(sources: Sequence[ImageSource], target: Target) -> None:
             return
         except ImageFileError as error:
             skipped.append(SkippedEntry(source=source.name[:MAX_SOURCE], reason=error.message))
-    raise _none_readable(len(sources), skipped)
+    raise _no_images_error(len(sources), skipped)
 
 
-def _none_readable(files: int, skipped: Sequence[SkippedEntry]) -> PreparationError:
+def _no_images_error(files: int, skipped: Sequence[SkippedEntry]) -> PreparationError:
     reason = f"; {skipped[0].source}: {skipped[0].reason}" if skipped else ""
     return PreparationError(
         f"none of the {files} files is a readable image{reason}",
@@ -197,7 +197,7 @@ def _check_replaceable(
     """Raise PreparationError if the folder has a different dataset that cannot be prepared again from these sources."""
     if earlier.name == target.name and any(entry.source in sources for entry in earlier.images):
         return
-    if differences := _differences(earlier, target):
+    if differences := _describe_differences(earlier, target):
         raise PreparationError(
             f"{directory} already has a different dataset: {'; '.join(differences)}", hint="write to another folder"
         )
@@ -217,7 +217,7 @@ def _can_continue(earlier: DatasetManifest, target: Target, sources: Mapping[str
     return True
 
 
-def _differences(existing: DatasetManifest, target: Target) -> list[str]:
+def _describe_differences(existing: DatasetManifest, target: Target) -> list[str]:
     """Describe why images for `target` cannot be added to an existing dataset. Return an empty list if they can."""
     differences = []
     if existing.image is None:
@@ -240,7 +240,7 @@ def _differences(existing: DatasetManifest, target: Target) -> list[str]:
 
 
 @dataclass
-class _Preparation:
+class _DatasetWriter:
     """A preparation in progress: the entries and files so far, and the decoded images for the next file."""
 
     directory: Path
@@ -319,7 +319,7 @@ class _Preparation:
             self.parts.append(write_part(self.directory, next(numbers), first, np.stack(self.pending)))
             self.used_files.add(self.parts[-1].path)
             self.pending = []
-        if len(self.entries) > self.listed * (1 if last else _GROWTH):
+        if len(self.entries) > self.listed * (1 if last else _JOURNAL_GROWTH):
             write_manifest(self.directory / JOURNAL_NAME, self.manifest())
             self.listed = len(self.entries)
 
@@ -378,11 +378,11 @@ def _is_photo(height: int, width: int, channels: int) -> bool:
     long, short = max(height, width), min(height, width)
     if channels == 1 and long <= LONG_SIDE:
         return long == short
-    return long < _LONGER_THAN_PHOTOS * short
+    return long < _MAX_PHOTO_RATIO * short
 
 
 def _sample(sources: Sequence[ImageSource]) -> Sequence[ImageSource]:
-    return sources[:: max(1, len(sources) // _MEASURED)]
+    return sources[:: max(1, len(sources) // _MEASURED_IMAGES)]
 
 
 def _shapes(sources: Sequence[ImageSource]) -> Iterator[tuple[int, int]]:

@@ -15,7 +15,7 @@ from statistics import median
 from typing import NamedTuple
 
 from fedbus.data.dataset import MAX_ID
-from fedbus.data.encodings import AS_UTF8, Decoded, beginning, decode, is_text
+from fedbus.data.encodings import ENCODING_HINT, Decoded, decode, is_text, read_beginning
 from fedbus.data.errors import PreparationError, QuestionError, TextError, reading
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
@@ -31,15 +31,15 @@ Folders = tuple[str, ...]
 """Names of the folders from the top down to an image."""
 
 _USERS = "users"
-_PLAIN = "images?|imgs?|pictures?|pics?|photos?|jpe?g|png|tiff?|files?|data|dataset|part"
+_IMAGE_WORDS = "images?|imgs?|pictures?|pics?|photos?|jpe?g|png|tiff?|files?|data|dataset|part"
 """Words of folder names that only say that there are images."""
-_VERSIONS = (
-    f"{_PLAIN}|masks?|seg|segmentations?|annotations?|labels?|ground|truth|groundtruth|gt|contours?|overlays?|heatmaps?|"
+_VERSION_WORDS = (
+    f"{_IMAGE_WORDS}|masks?|seg|segmentations?|annotations?|labels?|ground|truth|groundtruth|gt|contours?|overlays?|heatmaps?|"
     "originals?|raw|processed|preprocessed|edited|cropped|crops?|resized|augmented|aug|augmentation|enhanced|thumbnails?|"
     "thumbs?|rgb|ir|infrared|depth|gr[ae]y|colou?r|left|right|front|back|before|after|day|night|indoor|outdoor"
 )
 """Words of names that several folders have if they contain different versions or views of the same things."""
-_OWNER = re.compile(
+_USER_NAME = re.compile(
     r"(?:patient|client|user|participant|customer|member|device|phone|site|hospital|clinic|centre|center|institution)s?"
     r"(?:[\W_]*\d|[\W_]+\w).*",
     re.IGNORECASE,
@@ -47,23 +47,23 @@ _OWNER = re.compile(
 """Names of users, such as patient1 or clinic_lyon."""
 _NUMBERED_CLASS = re.compile(r"n\d{8}|(?:class|category|type|label|grade|stage|level|score)[\W_]*\d+", re.IGNORECASE)
 """Names of classes that look like numbered users: WordNet ids, as in ImageNet, and names such as grade_3."""
-_DIRECT = 0.05
+_DIRECT_SHARE = 0.05
 """Minimum share of a class's images outside its subfolders. Its subfolders then only have variants, such as edited
 images, and are neither classes nor users."""
-_MANY, _FEW = 5, 10
+_MANY_FOLDERS, _FEW_IMAGES = 5, 10
 """Subfolders whose names do not recur are users if there are at least this many for each class, with at most this many
 images each. Subfolders that are classes usually have more images."""
-_GRADES = 10
+_MAX_GRADES = 10
 """Up to this many numbers can be classes, such as digits or the grades of a disease. More numbers are users."""
-_UNLABELLED = re.compile(r"unsup(ervised)?|unlabell?ed", re.IGNORECASE)
+_UNLABELLED_NAME = re.compile(r"unsup(ervised)?|unlabell?ed", re.IGNORECASE)
 _USUAL_CLASS = re.compile(r"pos(itive)?|neg(ative)?|(.*_)?(spam|ham)", re.IGNORECASE)
-_PROSE = re.compile(r"(\.(te?xt|eml|msg|\w*\d\w*))?", re.IGNORECASE)
+_PROSE_ENDING = re.compile(r"(\.(te?xt|eml|msg|\w*\d\w*))?", re.IGNORECASE)
 """Endings of messages and articles. Those of source code and of manuals are missing."""
 _MANY_TEXTS = 20
 """Fewest texts in a typical folder for which folders with any names are classes. Fewer are usually a person's files."""
-_SHORT = 20_000
+_SHORT_TEXT_BYTES = 20_000
 """Most bytes of a typical text to classify. Longer ones are usually books or chapters."""
-_JUDGED, _MOST = 50, 0.8
+_JUDGED_FILES, _TEXT_SHARE = 50, 0.8
 """Number of files that are judged, and the share of them that has to be texts."""
 
 
@@ -75,7 +75,7 @@ class Roles(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Layout:
+class FolderLayout:
     """The roles of each folder. If other roles were possible, `note` describes the chosen ones."""
 
     roles: Mapping[Folders, Roles]
@@ -92,7 +92,7 @@ def folder_sources(
 ) -> list[ImageSource]:
     """Return the files below a folder as sources, sorted by name, with the class and the user that their folders name.
 
-    `find_layout` describes which folders are classes or users.
+    `find_folder_layout` describes which folders are classes or users.
 
     Args:
         folder: the folder to search. Hidden and system files below it are skipped.
@@ -131,22 +131,22 @@ def read_text_classes(
 ) -> dict[str, LabelledTexts]:
     """Return the texts of each part with their folders as classes, or nothing unless the layout speaks for classes.
 
-    `find_layout` describes which folders are classes or users.
+    `find_folder_layout` describes which folders are classes or users.
 
     Raises QuestionError if several levels can be the classes, and TextError if `options.encoding` does not fit.
     """
     places = {path: path.relative_to(folder).parts[:-1] for path in files if path.is_file()}
     names = {name for place in places.values() for name in place}
-    unwanted = {*options.without, *filter(_UNLABELLED.fullmatch, names)}
+    unwanted = {*options.without, *filter(_UNLABELLED_NAME.fullmatch, names)}
     counts = Counter(place for place in places.values() if unwanted.isdisjoint(place))
     inside = [path for path, place in places.items() if place and place in counts and path.stat().st_size]
-    judged = inside[:: len(inside) // _JUDGED + 1]
-    if not judged or sum(map(is_text, judged)) < _MOST * len(judged):
+    judged = inside[:: len(inside) // _JUDGED_FILES + 1]
+    if not judged or sum(map(is_text, judged)) < _TEXT_SHARE * len(judged):
         return {}
     is_asked = options.classes_from is not None or any(map(_USUAL_CLASS.fullmatch, names))
     is_likely = is_asked or _are_messages(judged, median(counts[places[path]] for path in judged))
     try:
-        layout = find_layout(counts, classes_from=options.classes_from)
+        layout = find_folder_layout(counts, classes_from=options.classes_from)
     except QuestionError as error:
         if not is_likely:
             return {}
@@ -179,7 +179,7 @@ def read_text_classes(
     for path, place in places.items():
         name = printable(path.relative_to(folder).as_posix())
         label, user = layout.roles.get(place, (None, None))
-        if label is None or (parts and place not in parts) or not (decoded := _decoded(path, options.encoding)):
+        if label is None or (parts and place not in parts) or not (decoded := _read_text(path, options.encoding)):
             skipped.append(name)
             continue
         if decoded.note:
@@ -200,13 +200,13 @@ def folder_roles(files: Sequence[Path], classes_from: int | str | None, note: No
     folders = dict.fromkeys(file.parts[:-1] for file in files)
     # Images can have names without an ending.
     counted = {folder: images[folder] for folder in folders} if images else Counter(file.parts[:-1] for file in files)
-    layout = find_layout(counted, classes_from=classes_from)
+    layout = find_folder_layout(counted, classes_from=classes_from)
     if layout.note:
         note(layout.note)
     return layout.roles
 
 
-def find_layout(images: Mapping[Folders, int], *, classes_from: int | str | None = None) -> Layout:
+def find_folder_layout(images: Mapping[Folders, int], *, classes_from: int | str | None = None) -> FolderLayout:
     """Return the classes and users of folders. `images` has the number of images that each folder contains directly.
 
     The classes are the folders that name what an image shows. These are neither classes nor users: a folder around all
@@ -243,7 +243,7 @@ def find_layout(images: Mapping[Folders, int], *, classes_from: int | str | None
 
     user_level = [] if users is None else [users.number]
     roles = {folder: Roles(name(path, classes), name(path, user_level)) for folder, path in paths.items()}
-    return Layout(roles, _describe(levels, classes, users, counts))
+    return FolderLayout(roles, _describe(levels, classes, users, counts))
 
 
 def find_parts(folders: Collection[Folders], *, classes_from: int | str | None = None) -> dict[Folders, str]:
@@ -265,7 +265,7 @@ class _Level:
     @cached_property
     def has_versions(self) -> bool:
         """Whether most of the folders can contain versions of the same images, such as images and masks."""
-        return 2 * sum(_consists_of(_VERSIONS, name) for name in self.names) > len(self.names)
+        return 2 * sum(_consists_of(_VERSION_WORDS, name) for name in self.names) > len(self.names)
 
     @cached_property
     def likeness_to_users(self) -> int:
@@ -273,7 +273,7 @@ class _Level:
 
         3 for owners, 2 for other numbered names and long numbers, 1 for numbers of one or two digits, 0 for words.
         """
-        if all(map(_OWNER.fullmatch, self.names)):
+        if all(map(_USER_NAME.fullmatch, self.names)):
             return 3
         stems = {re.sub(r"[\W_\d]+", "", name) for name in self.names}
         if len(stems) > 1 or any(not re.search(r"\d", name) or _NUMBERED_CLASS.match(name) for name in self.names):
@@ -326,7 +326,7 @@ def _choose_of_two(upper: _Level, lower: _Level, counts: Mapping[Folders, int]) 
     recur = 2 * pairs > above * below or (below <= above and 2 * pairs >= 3 * below)
     match upper.likeness_to_users, lower.likeness_to_users:
         case 0, 1:
-            if recur and below <= _GRADES:
+            if recur and below <= _MAX_GRADES:
                 raise _question([upper, lower])
             return upper, lower
         case 1, 1:
@@ -335,7 +335,7 @@ def _choose_of_two(upper: _Level, lower: _Level, counts: Mapping[Folders, int]) 
             return (upper, lower) if above < below else (lower, upper)
         case 0, 0 if not recur:
             # The lower folders are users, or classes in groups such as animals/cat and vehicles/car.
-            users = pairs >= _MANY * above and sum(inside.values()) <= _FEW * pairs
+            users = pairs >= _MANY_FOLDERS * above and sum(inside.values()) <= _FEW_IMAGES * pairs
             return (upper, lower) if users else (lower, None)
     return lower, upper
 
@@ -356,7 +356,9 @@ def _levels(counts: Mapping[Folders, int]) -> list[_Level]:
         level = _Level(number, sorted({folder[-1] for folder in below[number]}))
         if _is_split(level.names) or all(map(_is_plain, level.names)):
             continue
-        complete = sum(count for folder, count in below[number].items() if counts.get(folder, 0) >= _DIRECT * count)
+        complete = sum(
+            count for folder, count in below[number].items() if counts.get(folder, 0) >= _DIRECT_SHARE * count
+        )
         is_last = 2 * complete >= below[number].total()
         if len(level.names) > 1:
             levels.append(level)
@@ -430,7 +432,7 @@ def _parts(names: Collection[str]) -> dict[str, str]:
 
 
 def _is_plain(name: str) -> bool:
-    return _consists_of(_PLAIN, name)
+    return _consists_of(_IMAGE_WORDS, name)
 
 
 def _consists_of(words: str, name: str) -> bool:
@@ -440,15 +442,15 @@ def _consists_of(words: str, name: str) -> bool:
 
 def _are_messages(files: Sequence[Path], per_folder: float) -> bool:
     """Return whether a sample of files consists of short prose from folders with many files."""
-    if per_folder < _MANY_TEXTS or median(path.stat().st_size for path in files) > _SHORT:
+    if per_folder < _MANY_TEXTS or median(path.stat().st_size for path in files) > _SHORT_TEXT_BYTES:
         return False
-    prose = [path for path in files if _PROSE.fullmatch(path.suffix) and verdict_on(path) == "text"]
-    return sum(not is_chat(beginning(path).decode(errors="replace")) for path in prose) >= _MOST * len(files)
+    prose = [path for path in files if _PROSE_ENDING.fullmatch(path.suffix) and verdict_on(path) == "text"]
+    return sum(not is_chat(read_beginning(path).decode(errors="replace")) for path in prose) >= _TEXT_SHARE * len(files)
 
 
-def _decoded(path: Path, encoding: str | None) -> Decoded | None:
+def _read_text(path: Path, encoding: str | None) -> Decoded | None:
     """Return the text of a file, or `None` if it is binary."""
-    with reading(path, TextError, OSError, UnicodeError, LookupError, hint=AS_UTF8):
+    with reading(path, TextError, OSError, UnicodeError, LookupError, hint=ENCODING_HINT):
         content = path.read_bytes()
         try:
             return decode(content, encoding)

@@ -40,21 +40,21 @@ from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, printable, some_of
 
-_LISTED = 1_000
+_LISTED_FILES = 1_000
 """Files among which a published dataset is searched. Such datasets have a few dozen."""
-_ABOUT = re.compile(r"(readme|licen[cs]e|notice|changelog).*|index|.*\.(names|info)", re.IGNORECASE)
+_DESCRIPTION_NAME = re.compile(r"(readme|licen[cs]e|notice|changelog).*|index|.*\.(names|info)", re.IGNORECASE)
 """Names of files that describe a dataset."""
-_BESIDE_TABLES = 10
+_MAX_OTHER_FILES = 10
 """Most further files in a folder of tables, such as descriptions and programs."""
-_JUDGED = 50
+_JUDGED_FILES = 50
 """Number of the largest files of a folder that are judged."""
-_NOTABLE = 0.2
+_NOTABLE_SHARE = 0.2
 """Share of a folder's bytes in possible tables above which fedbus asks. A few of many poems look regular by chance."""
-WHOLE_IMAGES = "fedbus classifies whole images and finds no objects in them"
-AS_CLASSES = "put the images, or their objects cut out, into one folder for each class"
+BOXES_REASON = "fedbus classifies whole images and finds no objects in them"
+BOXES_HINT = "put the images, or their objects cut out, into one folder for each class"
 _PEEK_BYTES = 1 << 16
 """Bytes that are read at each end of a file. COCO lists its images first, and its boxes last."""
-_PEEKED = 5
+_PEEKED_FILES = 5
 """Files of each folder that are read. Images without objects have files without boxes."""
 _YOLO_LINE = re.compile(rb"\d+(?: +[01](?:\.\d+)?(?:e-\d+)?){4,}")
 """A class id and the coordinates of a box or an outline, as shares of the image's size."""
@@ -70,15 +70,16 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
         # Each listing ends at the first file that does not fit, because a folder can have 100,000 images.
         return (file.path for file in files_below(folder, leave_out=leave_out))
 
-    first = list(islice(files(), _LISTED))
+    first = list(islice(files(), _LISTED_FILES))
     has_images = any(path.suffix.lower() in image_suffixes() and not array_format(path) for path in first)
-    if published := _published(folder, [path for path in first if not has_images or path.parent == folder], options):
+    candidates = [path for path in first if not has_images or path.parent == folder]
+    if published := _read_published(folder, candidates, options):
         return published
-    data = [path for path in first if not _ABOUT.fullmatch(path.name)]
+    data = [path for path in first if not _DESCRIPTION_NAME.fullmatch(path.name)]
     may_have_tables = not has_images and options.read_as != "text" and options.speaker is None
     if may_have_tables:
         if (
-            len(first) < _LISTED
+            len(first) < _LISTED_FILES
             and data
             and not options.wants_windows
             and (by_row := read_row_files(folder, data, options))
@@ -89,14 +90,14 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
     if may_have_tables and (tables := _tables_in(files(), options, note)):
         return _table_parts(folder, tables, options, note)
     if not (has_images or options.wants_windows):
-        undescribed = (path for path in files() if not _ABOUT.fullmatch(path.name))
+        undescribed = (path for path in files() if not _DESCRIPTION_NAME.fullmatch(path.name))
         if classified := read_text_classes(folder, undescribed, options, note):
             return classified
     if all(map(is_text, files())):
         _check_prose(folder, files(), options)
         options.reject_except(TEXT_OPTIONS, "a folder of text files")
         texts = read_texts(folder, speaker=options.speaker, leave_out=leave_out, encoding=options.encoding, note=note)
-        groups = group_by_part(name for name in texts if not _ABOUT.fullmatch(name))
+        groups = group_by_part(name for name in texts if not _DESCRIPTION_NAME.fullmatch(name))
         # Among other texts, "train" and "test" are words of a title.
         groups = groups if groups and WHOLE not in groups else {WHOLE: list(texts)}
         return {part: {name: texts[name] for name in names} for part, names in groups.items()}
@@ -104,7 +105,7 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
     return _image_parts(folder, files(), options, leave_out, note)
 
 
-def _published(folder: Path, files: Sequence[Path], options: SourceOptions) -> Mapping[str, Part]:
+def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions) -> Mapping[str, Part]:
     """Return the parts of CIFAR, MNIST or a dataset like it, in the folder or below it, as torchvision stores them."""
     places = {path.parent for path in files if is_mnist_images(path) or is_batch(path)}
     places = {place for place in places if places.isdisjoint(place.parents)}
@@ -126,9 +127,9 @@ def _tables_in(files: Iterable[Path], options: SourceOptions, note: Note) -> lis
     tables: list[Path] = []
     others: list[Path] = []
     for path in files:
-        if not _ABOUT.fullmatch(path.name):
+        if not _DESCRIPTION_NAME.fullmatch(path.name):
             (tables if options.read_as == "table" or has_table(path) else others).append(path)
-        if len(others) > _BESIDE_TABLES or (others and (options.tokens or options.tokenizer or options.classes_from)):
+        if len(others) > _MAX_OTHER_FILES or (others and (options.tokens or options.tokenizer or options.classes_from)):
             return []
     texts = list(filter(is_text, others))
     if not tables or (others and _size(texts) >= _size(tables)):
@@ -216,11 +217,11 @@ def _check_boxes(folder: Path, boxes: Mapping[Path, str], images: Sequence[Image
     if not boxes:
         return
     file, format_ = next(iter(boxes.items()))
-    problem = f"{folder} has boxes in the format of {format_}, such as {printable(file.name)}, but {WHOLE_IMAGES}"
+    problem = f"{folder} has boxes in the format of {format_}, such as {printable(file.name)}, but {BOXES_REASON}"
     places = {(folder / image.name).parent for image in images if Path(image.name).suffix.lower() in image_suffixes()}
     if places.isdisjoint(path.parent for path in boxes):
-        raise PreparationError(problem, hint=f"{AS_CLASSES}; for a labeller, prepare only the folder with the images")
-    note(f"{problem}; {AS_CLASSES}")
+        raise PreparationError(problem, hint=f"{BOXES_HINT}; for a labeller, prepare only the folder with the images")
+    note(f"{problem}; {BOXES_HINT}")
 
 
 def _command(labels: Path, out: Path | None) -> str:
@@ -256,9 +257,9 @@ def _check_prose(folder: Path, files: Iterable[Path], options: SourceOptions) ->
     """Raise QuestionError if a notable part of a folder of text files may be tables, and no option decides."""
     if options.read_as == "text" or _has_text_options(options):
         return
-    sizes = dict(sorted(((path, path.stat().st_size) for path in files), key=lambda pair: -pair[1])[:_JUDGED])
+    sizes = dict(sorted(((path, path.stat().st_size) for path in files), key=lambda pair: -pair[1])[:_JUDGED_FILES])
     tables = [path for path in sizes if verdict_on(path) != "text"]
-    if sum(sizes[path] for path in tables) > _NOTABLE * sum(sizes.values()):
+    if sum(sizes[path] for path in tables) > _NOTABLE_SHARE * sum(sizes.values()):
         raise _question(
             f"{folder} may have tables: {some_of([path.name for path in tables])}",
             "prepare one of them alone, add --read-as table to join them, or --read-as text for a model that learns "
@@ -302,6 +303,6 @@ def _find_boxes(files: Iterable[Path]) -> dict[Path, str]:
     found = {}
     for path in files:
         peeked[path.parent, path.suffix] += 1
-        if peeked[path.parent, path.suffix] <= _PEEKED and (format_ := box_format(path)):
+        if peeked[path.parent, path.suffix] <= _PEEKED_FILES and (format_ := box_format(path)):
             found[path] = format_
     return found

@@ -18,21 +18,21 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.class_names import make_unique
-from fedbus.data.encodings import is_text, short_text
+from fedbus.data.encodings import is_text, read_short_text
 from fedbus.data.errors import QuestionError, TableError
 from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
-from fedbus.data.formats.table_files import ENDINGS, MAX_BYTES, has_table, read_table
+from fedbus.data.formats.table_files import MAX_BYTES, TABLE_ENDINGS, has_table, read_table
 from fedbus.data.formats.text_files import read_texts
 from fedbus.data.preparing.named_arrays import arranged, is_label_name, user_among
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.table_use import TEXT
+from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Decimal, Notation, days_as_dates, find_notation
 from fedbus.data.tables.table import Table, as_column, as_text, join_columns
 from fedbus.data.wording import some_of
 
-FILE = "file"
+FILE_COLUMN = "file"
 """Name of the column with the name of each row's file."""
 _SHARD = re.compile(r"\d+-of-\d+")
 """Mark in the names of the files of a table that was cut by size, as on the Hugging Face hub."""
@@ -54,7 +54,7 @@ def read_tables(folder: Path, files: Sequence[Path], options: SourceOptions, *, 
     table = join_tables(str(folder), tables, options)
     if len(tables) == 1 or table.user is not None or all(map(_SHARD.search, tables)):
         return table
-    user = FILE if FILE not in table.columns else f"{FILE} name"
+    user = FILE_COLUMN if FILE_COLUMN not in table.columns else f"{FILE_COLUMN} name"
     names = [name.rpartition(".")[0] or name for name in tables]
     names = [part_name(name).rest or name for name in names] if is_part else names
     users = np.repeat(np.array(names, object), [len(table) for table in tables.values()])
@@ -161,7 +161,7 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
     lists = [path for path in (*files, *sorted(above)) if path not in used]
     tables = {}
     for part, found in sorted(chosen.items(), key=lambda item: item[0] != first):
-        if found and (table := _joined(folder, found, lists, options)):
+        if found and (table := _read_joined(folder, found, lists, options)):
             tables[part] = table
         elif part == first:
             return {}
@@ -199,14 +199,16 @@ def _belonging_together(files: Sequence[Path]) -> list[Path]:
     return [*inputs, *labels, *users] if labels else inputs
 
 
-def _joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], options: SourceOptions) -> Table | None:
+def _read_joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], options: SourceOptions) -> Table | None:
     """Return the columns of the files side by side, or `None` if the files are not examples and their labels."""
     is_named = _is_named_text(files[0])
-    if not is_named and (has_table(files[0]) or _numbers(files[0]) is not None):
+    if not is_named and (has_table(files[0]) or _read_numbers(files[0]) is not None):
         table, *others = (_read(path, options) for path in files)
     elif all(map(is_text, files)):
-        table = _lines(files[0], TEXT, options)
-        others = [_read(p, options) if p.suffix in ENDINGS else _lines(p, "column 1", options) for p in files[1:]]
+        table = _read_lines(files[0], TEXT_COLUMN, options)
+        others = [
+            _read(p, options) if p.suffix in TABLE_ENDINGS else _read_lines(p, "column 1", options) for p in files[1:]
+        ]
         fit = (len(other) == len(table) >= 2 * len({*other.texts([*other.columns][-1], "--label")}) for other in others)
         if not (is_named or all(fit)):
             return None
@@ -235,12 +237,12 @@ def _joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], options:
         columns[name] = cells
         added.append(name)
     label, user = (*added, None, None)[:2]
-    if "column 1" in columns and (named := _listed(lists, _COLUMN_NAMES, len(table.columns))):
+    if "column 1" in columns and (named := _find_list(lists, _COLUMN_NAMES, len(table.columns))):
         columns = dict(zip(make_unique([*named[1].values(), *added]), columns.values(), strict=True))
         notes = [f"{named[0].name} names the {len(table.columns)} columns"]
     if label is not None and columns[label].ndim == 1:
         ids = [as_text(cell) for cell in columns[label].tolist()]
-        if named := _listed(lists, _CLASS_NAMES, None, ids):
+        if named := _find_list(lists, _CLASS_NAMES, None, ids):
             positions = {id_: position for position, id_ in enumerate(named[1])}
             columns[label] = np.array([positions[id_ or ""] for id_ in ids])
             table = replace(table, classes={label: make_unique(named[1].values())})
@@ -253,7 +255,7 @@ def _joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], options:
 
 
 def _read(path: Path, options: SourceOptions) -> Table:
-    if (numbers := _numbers(path)) is not None:
+    if (numbers := _read_numbers(path)) is not None:
         return Table(str(path), {f"column {number}": column for number, column in enumerate(numbers.T, 1)})
     table = read_table(path, encoding=options.encoding, sheet=options.sheet)
     if array_format(path) and len(table.columns) == 1:
@@ -266,7 +268,7 @@ def _is_named_text(path: Path) -> bool:
     return part_name(path.stem).rest in ("text", "texts", "sentences") and path.suffix.lower() in ("", ".txt")
 
 
-def _lines(path: Path, column: str, options: SourceOptions) -> Table:
+def _read_lines(path: Path, column: str, options: SourceOptions) -> Table:
     """Return the lines of a file as a column. Empty lines are rows too, except at the end."""
     notes: list[str] = []
     (text,) = read_texts(path, speaker="", encoding=options.encoding, note=notes.append).values()
@@ -274,11 +276,11 @@ def _lines(path: Path, column: str, options: SourceOptions) -> Table:
     return Table(str(path), {column: as_column(lines)}, notes=tuple(notes))
 
 
-def _numbers(path: Path) -> NDArray[Any] | None:
+def _read_numbers(path: Path) -> NDArray[Any] | None:
     """Return the rows [n, columns] of a text file with nothing but numbers between blanks, or else `None`."""
     with suppress(ValueError, OSError, UserWarning), warnings.catch_warnings():
         warnings.simplefilter("error")
-        if path.suffix.lower() not in ENDINGS and not array_format(path) and path.stat().st_size <= MAX_BYTES:
+        if path.suffix.lower() not in TABLE_ENDINGS and not array_format(path) and path.stat().st_size <= MAX_BYTES:
             return np.loadtxt(path, ndmin=2, encoding="utf-8-sig")
     return None
 
@@ -287,7 +289,7 @@ def _is_list(path: Path) -> bool:
     return bool(_COLUMN_NAMES.fullmatch(path.name) or _CLASS_NAMES.fullmatch(path.name))
 
 
-def _listed(
+def _find_list(
     files: Iterable[Path], pattern: re.Pattern[str], count: int | None, ids: Iterable[str | None] = ()
 ) -> tuple[Path, dict[str, str]] | None:
     """Return the first list with `count` names, or with a name for all `ids`, and its names by their numbers.
@@ -295,7 +297,7 @@ def _listed(
     Lines may begin with their number, as in "1 WALKING". Otherwise, they count from 0.
     """
     for path in files:
-        text = short_text(path, _NAMES_BYTES) if pattern.fullmatch(path.name) else ""
+        text = read_short_text(path, _NAMES_BYTES) if pattern.fullmatch(path.name) else ""
         lines = [line.strip() for line in text.splitlines() if line.strip()]
         numbered = [found for line in lines if (found := re.fullmatch(r"(\d+)[\s,;:]+(\S.*)", line))]
         names = {found[1]: found[2] for found in numbered}

@@ -20,33 +20,33 @@ from fedbus.data.errors import TableError
 from fedbus.data.formats.arrays import MAX_BYTES, Arrays, array_format, read_arrays
 from fedbus.data.formats.part_names import TEST, TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.tables.label import LABELS, usual_label
+from fedbus.data.tables.label import LABEL_NAMES, usual_label
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import some_of
 
-_USERS = {"user", "users", "subject", "subjects", "client", "clients", "patient", "patients", "writer", "writers"}
+_USER_NAMES = {"user", "users", "subject", "subjects", "client", "clients", "patient", "patients", "writer", "writers"}
 _CLASS_NAMES = ("classes", "list_classes", "class_names", "label_names", "target_names")
-_SVHN = (32, 32, 3)
+_SVHN_SHAPE = (32, 32, 3)
 """Shape of the images of SVHN, whose files have the examples on the last axis, and the label 10 for the digit 0."""
-_BATCH = re.compile(r"(data_batch_\d|test_batch|train|test)(\.bin|\.mat)?")
+_BATCH_NAME = re.compile(r"(data_batch_\d|test_batch|train|test)(\.bin|\.mat)?")
 _PLANES = (3, 32, 32)
 """An image has its red, green and blue values one after the other."""
 _PIXELS = 3 * 32 * 32
-_NAMES = {"labels": "label_names", "fine_labels": "fine_label_names", "coarse_labels": "coarse_label_names"}
+_NAME_LISTS = {"labels": "label_names", "fine_labels": "fine_label_names", "coarse_labels": "coarse_label_names"}
 """Name of the list of class names, for each array of labels."""
 
 
 def is_label_name(name: str) -> bool:
     """Return whether an array or a file has labels by its name, as ``y_train`` and ``fine_labels`` do."""
     words = part_name(name).words
-    is_usual = len(words) == 1 and words <= {*LABELS, "gnd"}
+    is_usual = len(words) == 1 and words <= {*LABEL_NAMES, "gnd"}
     return is_usual or ("names" not in words and not words.isdisjoint({"label", "labels", "targets"}))
 
 
 def user_among(names: Iterable[str]) -> str | None:
     """Return the first name that means the user of each row, such as ``subject_train`` or ``client_id``."""
     words = {name: part_name(name).words - {"id", "ids"} for name in names}
-    return next((name for name in words if len(words[name]) == 1 and words[name] <= _USERS), None)
+    return next((name for name in words if len(words[name]) == 1 and words[name] <= _USER_NAMES), None)
 
 
 def array_parts(table: Table, options: SourceOptions) -> dict[str, Table]:
@@ -91,7 +91,7 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
     inputs = [name for name in wanted if name not in (label, *foreign) and name in (options.column or wanted)]
     if needs_label and len(wanted) < 2 and not any(columns[name].dtype == object for name in wanted):
         raise TableError(
-            f"{table.source} needs an array of examples and one of labels, but has {_shapes(columns)}",
+            f"{table.source} needs an array of examples and one of labels, but has {_shapes_text(columns)}",
             hint="prepare the folder with both files, or save both in one: numpy.savez(FILE, x=..., y=...)",
         )
     if label not in columns or not inputs:
@@ -102,11 +102,11 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
     rows, notes = len(columns[label]), []
     if len(columns[main]) != rows == columns[main].shape[-1] and table.source.lower().endswith(".mat"):
         columns[main] = np.moveaxis(columns[main], -1, 0)
-        if columns[main].shape[1:] == _SVHN and columns[label].dtype != object and columns[label].max() == 10:
+        if columns[main].shape[1:] == _SVHN_SHAPE and columns[label].dtype != object and columns[label].max() == 10:
             columns[label] = columns[label] % 10
             notes.append("the label 10 stands for the digit 0, as in SVHN")
     if len(columns[main]) != rows:
-        raise _unequal(table.source, main, len(columns[main]), label, rows)
+        raise _lengths_error(table.source, main, len(columns[main]), label, rows)
     unnamed = [name for name in wanted if name not in (label, main, *options.column_names)]
     if others := [name for name in unnamed if len(columns[name]) != rows or name in foreign]:
         notes.append(f"left out, because they do not belong to the rows of {label}: {some_of(others)}")
@@ -114,7 +114,7 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
         notes.append(f"the images have further labels, which are left out; to use them instead: --label {further[0]}")
     kept = _filled({name: columns[name] for name in columns if name not in (*others, *further)}, options, rows)
     if unequal := [name for name, array in kept.items() if len(array) != rows]:
-        raise _unequal(table.source, unequal[0], len(kept[unequal[0]]), label, rows)
+        raise _lengths_error(table.source, unequal[0], len(kept[unequal[0]]), label, rows)
     classes = dict(table.classes)
     if names is not None and columns[label].dtype.kind in "iu" and {*columns[label].tolist()} <= {*range(len(names))}:
         classes[label] = make_unique(map(str, names.tolist()))
@@ -163,20 +163,20 @@ def _one_label(source: str, name: str, labels: NDArray[Any], *, is_images: bool)
     )
 
 
-def _unequal(source: str, name: str, length: int, label: str, rows: int) -> TableError:
+def _lengths_error(source: str, name: str, length: int, label: str, rows: int) -> TableError:
     return TableError(
         f"{source}: {name} has {length} rows, {label} has {rows}",
         hint=f"save one label for each row, or leave the array out: --without {quote(name)}",
     )
 
 
-def _shapes(columns: Mapping[str, NDArray[Any]]) -> str:
+def _shapes_text(columns: Mapping[str, NDArray[Any]]) -> str:
     return some_of([f"{name} {list(array.shape)}" for name, array in columns.items()]) or "no array"
 
 
 def is_batch(path: Path) -> bool:
     """Return whether a file has images of CIFAR. For CIFAR-100, its class names must lie beside it."""
-    if not (_BATCH.fullmatch(path.name) and path.is_file()):
+    if not (_BATCH_NAME.fullmatch(path.name) and path.is_file()):
         return False
     names = ("meta", "meta.mat", "fine_label_names.txt")
     is_cifar = "_batch" in path.name or any(path.with_name(name).is_file() for name in names)
@@ -190,33 +190,33 @@ def read_cifar(source: Path, options: SourceOptions) -> dict[str, Table]:
     damaged.
     """
     files = sorted(filter(is_batch, source.iterdir())) if source.is_dir() else [source]
-    names = _class_names(files[0].parent)
+    names = _read_class_names(files[0].parent)
     parts = {}
     for part in (TRAIN, TEST):
-        batches = [_batch(path) for path in files if path.name.startswith("test") == (part == TEST)]
+        batches = [_read_batch(path) for path in files if path.name.startswith("test") == (part == TEST)]
         if not batches:
             continue
         if any(batch.keys() != batches[0].keys() for batch in batches):
             raise TableError(f"{source} has batches of CIFAR-10 and of CIFAR-100", hint="give each its own folder")
         columns = {name: np.concatenate([batch[name] for batch in batches]) for name in batches[0]}
-        classes = {label: names[key] for label, key in _NAMES.items() if label in columns and key in names}
+        classes = {label: names[key] for label, key in _NAME_LISTS.items() if label in columns and key in names}
         table = Table(str(source), columns, classes=classes)
         parts[part] = arranged(replace(table, label="labels" if "labels" in columns else "fine_labels"), options)
     return parts
 
 
-def _batch(path: Path) -> Arrays:
+def _read_batch(path: Path) -> Arrays:
     """Return the images uint8 [n, 32, 32, 3] of a file as `images`, and its labels."""
-    arrays = _records(path) if path.suffix == ".bin" else read_arrays(path)
+    arrays = _read_records(path) if path.suffix == ".bin" else read_arrays(path)
     pixels = arrays.get("data", np.empty(0))
-    labels = {name: arrays[name] for name in _NAMES if name in arrays}
+    labels = {name: arrays[name] for name in _NAME_LISTS if name in arrays}
     fits = labels and all(array.shape == pixels.shape[:1] for array in labels.values())
     if not fits or pixels.dtype != np.uint8 or pixels.shape[1:] != (_PIXELS,) or not len(pixels):
         raise TableError(f"{path} does not have the images and labels of CIFAR", hint="download it again")
     return {"images": np.moveaxis(pixels.reshape(-1, *_PLANES), 1, -1), **labels}
 
 
-def _records(path: Path) -> Arrays:
+def _read_records(path: Path) -> Arrays:
     """Return the arrays of a binary file, in which labels precede each image, or none if it is cut."""
     labels = ("labels",) if "_batch" in path.name else ("coarse_labels", "fine_labels")
     try:
@@ -228,7 +228,7 @@ def _records(path: Path) -> Arrays:
     return {"data": records[:, len(labels) :], **{name: records[:, at] for at, name in enumerate(labels)}}
 
 
-def _class_names(folder: Path) -> dict[str, tuple[str, ...]]:
+def _read_class_names(folder: Path) -> dict[str, tuple[str, ...]]:
     """Return the lists of class names in a folder, by the names that the pickles give them."""
     found: dict[str, tuple[str, ...]] = {}
     for path in sorted(folder.glob("*meta*")) + sorted(folder.glob("*_label_names.txt")):

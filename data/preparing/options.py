@@ -24,11 +24,11 @@ from fedbus.data.tables.table import Table
 
 HELD_OUT_SHARE = 0.2
 """Share of the examples that is held out for a run if neither an option nor the source has examples for evaluation."""
-TOKENS = 64
+DEFAULT_TOKENS = 64
 """Default length of a window of text, in tokens."""
 TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")
 """Options that have an effect on text files."""
-_ALWAYS = ("split", "read_as")
+_COMMON_OPTIONS = ("split", "read_as")
 """Options that are allowed for every source."""
 _FOLDERS, _TABLES, _TEXTS = "Folders of images or texts", "Tables", "Texts"
 
@@ -130,7 +130,7 @@ class SourceOptions:
     )
     tokens: int | None = _option(
         "Tokens per example.",
-        f"{TOKENS}, or for texts to classify the length that cuts few of them",
+        f"{DEFAULT_TOKENS}, or for texts to classify the length that cuts few of them",
         _TEXTS,
         least=1,
         most=65_536,
@@ -171,7 +171,7 @@ class SourceOptions:
     def reject_except(self, allowed: Sequence[str], source: str) -> None:
         """Raise PreparationError if an option is set that has no effect on a source. `allowed` are names of fields."""
         for name, option in options_of(SourceOptions).items():
-            if getattr(self, name) and name not in (*allowed, *_ALWAYS):
+            if getattr(self, name) and name not in (*allowed, *_COMMON_OPTIONS):
                 is_text = tuple(allowed) == TEXT_OPTIONS and self.column_names
                 hint = "if it has a table, add --read-as table" if is_text else "see fedbus data prepare --help"
                 raise PreparationError(f"{option.flag} does not apply to {source}", hint=hint)

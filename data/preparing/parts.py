@@ -1,4 +1,4 @@
-"""Choose the parts for training and for evaluation of a source that brings its own, or merge them.
+"""Choose or merge the parts, such as train and test, of a source that is divided already.
 
 A single JSON file can have parts too, such as ``{"train": [...], "test": [...]}``.
 """
@@ -25,7 +25,7 @@ from fedbus.data.images.writing import ImageSource
 from fedbus.data.preparing.joined_tables import join_tables
 from fedbus.data.preparing.named_arrays import is_label_name
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.table_use import TEXT
+from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.spellings import folded
@@ -94,14 +94,14 @@ def _listing_order(name: str) -> tuple[list[str], str]:
 
 def _evaluable(source: Path, parts: Mapping[str, Part], options: SourceOptions, note: Note) -> list[str]:
     """Return the parts with which a model can be evaluated. Competitions publish their test part without labels."""
-    lacks = {name: _lack(parts[TRAIN], parts[name], options) for name in (TEST, VALIDATION) if name in parts}
+    lacks = {name: _describe_lack(parts[TRAIN], parts[name], options) for name in (TEST, VALIDATION) if name in parts}
     for name, lack in lacks.items():
         if lack:
             note(f"the {name} part of {source} is not used, because it has no {lack}")
     return [name for name, lack in lacks.items() if not lack]
 
 
-def _lack(training: Part, other: Part, options: SourceOptions) -> str:
+def _describe_lack(training: Part, other: Part, options: SourceOptions) -> str:
     """Return what a part lacks for an evaluation, or an empty text."""
     if isinstance(training, list) and isinstance(other, list):
         known, found = ({folded(image.label) for image in part if image.label} for part in (training, other))
@@ -186,4 +186,4 @@ def _named(rows: Any) -> Any:
         is_label_name(str(cell)) for cell in rows[0] if " " not in str(cell)
     ):
         return rows
-    return [{TEXT: row[text], "label": row[1 - text]} for row in rows]
+    return [{TEXT_COLUMN: row[text], "label": row[1 - text]} for row in rows]

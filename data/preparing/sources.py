@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import as_classes, labels_in, unknown_classes
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_manifest
-from fedbus.data.encodings import AS_UTF8, beginning, is_text, read_text
+from fedbus.data.encodings import ENCODING_HINT, is_text, read_beginning, read_text
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples, with_classes
 from fedbus.data.file_access import files_below
@@ -22,10 +22,10 @@ from fedbus.data.formats.child_process import one_child
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
-from fedbus.data.formats.text_files import Texts, joined, read_texts
+from fedbus.data.formats.text_files import Texts, join_texts, read_texts
 from fedbus.data.formats.typed_tables import is_saved, read_saved
 from fedbus.data.images.decoding import open_upright
-from fedbus.data.preparing.folders import AS_CLASSES, WHOLE_IMAGES, box_format, is_read_as_table, read_folder
+from fedbus.data.preparing.folders import BOXES_HINT, BOXES_REASON, box_format, is_read_as_table, read_folder
 from fedbus.data.preparing.joined_tables import read_beside
 from fedbus.data.preparing.named_arrays import array_parts, is_batch, read_cifar
 from fedbus.data.preparing.options import TEXT_OPTIONS, SourceOptions
@@ -40,9 +40,9 @@ from fedbus.data.tables.table import Table
 from fedbus.data.tokens import open_tokenizer
 from fedbus.data.wording import Note, count_of, some_of
 
-_SOURCES = "a folder of images, a table (CSV, Excel, JSON, NPZ …), a text file, or a folder of tables or texts"
+_SOURCES_TEXT = "a folder of images, a table (CSV, Excel, JSON, NPZ …), a text file, or a folder of tables or texts"
 _TABLE_OPTIONS = ("label", "user", "column", "without", "standardise", "gaps", "predict", "decimal", "dates")
-_READING = ("encoding", "sheet", "label_marks")
+_READING_OPTIONS = ("encoding", "sheet", "label_marks")
 _OPTIONS: dict[str, Sequence[str]] = {
     "rows": _TABLE_OPTIONS,
     **dict.fromkeys(("pixels", "encoded", "files"), ("label", "user", "without")),
@@ -103,7 +103,7 @@ def read_parts(
         return read_saved(source)
     if source.is_dir():
         if not any(files_below(source, leave_out=leave_out)):
-            raise PreparationError(f"{source} has no files", hint=f"use {_SOURCES}")
+            raise PreparationError(f"{source} has no files", hint=f"use {_SOURCES_TEXT}")
         return read_folder(source, options, leave_out=leave_out, note=note)
     if is_mnist_images(source):
         options.reject_except((), "an IDX file")
@@ -116,7 +116,7 @@ def read_parts(
         return array_parts(read_table(source), options)
     if source.suffix != ".txt" and not (options.label or options.read_as) and (format_ := box_format(source)):
         raise PreparationError(
-            f"{source} describes boxes in the format of {format_}, but {WHOLE_IMAGES}", hint=AS_CLASSES
+            f"{source} describes boxes in the format of {format_}, but {BOXES_REASON}", hint=BOXES_HINT
         )
     if source.is_file() and is_read_as_table(source, options):
         parts = read_json_parts(source, options, note)
@@ -124,7 +124,7 @@ def read_parts(
     if is_text(source):
         options.reject_except(TEXT_OPTIONS, "a text file")
         return {WHOLE: read_texts(source, speaker=options.speaker, encoding=options.encoding, note=note)}
-    raise _unsupported(source)
+    raise _unsupported_error(source)
 
 
 def read_source(
@@ -173,10 +173,10 @@ def read_sources(
             path = Path(content.source)
             folder = path if path.is_dir() else path.parent
             use = use or find_use(content, options, folder, note=note)
-            options.reject_except((*_OPTIONS[use.kind], *_READING), f"the table {content.source}")
+            options.reject_except((*_OPTIONS[use.kind], *_READING_OPTIONS), f"the table {content.source}")
             if not found and use.user is None:
                 note_user_column(content, options, note)
-            found.append(_used(content, use, options, folder, note, is_first=not found))
+            found.append(_part_for_use(content, use, options, folder, note, is_first=not found))
         else:
             found.append(content)
     return found
@@ -261,13 +261,15 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     return replace(examples, entries=entries).divided([kept])[0]
 
 
-def _used(table: Table, use: TableUse, options: SourceOptions, folder: Path, note: Note, *, is_first: bool) -> Part:
+def _part_for_use(
+    table: Table, use: TableUse, options: SourceOptions, folder: Path, note: Note, *, is_first: bool
+) -> Part:
     """Return what a table has for its use."""
     if use.kind == "rows":
         return replace(table, label=use.label)
     users = users_of(table, options.user or use.user)
     if use.kind == "continued":
-        return joined(table.texts(use.column, "--text"), users)
+        return join_texts(table.texts(use.column, "--text"), users)
     labels = labels_of(table, use.label, options, note=note)
     if use.label is not None and is_first:
         note(f"the label is {use.label}, with {len({*labels} - {None})} classes")
@@ -282,14 +284,14 @@ def _used(table: Table, use: TableUse, options: SourceOptions, folder: Path, not
     return named_images(table, use.column, folder, labels=labels, users=users, without=options.without)
 
 
-def _unsupported(source: Path) -> PreparationError:
+def _unsupported_error(source: Path) -> PreparationError:
     """Return the error for a source that is not a folder, a table or a text."""
-    hint = f"use {_SOURCES}"
+    hint = f"use {_SOURCES_TEXT}"
     if not source.exists():
         return PreparationError(f"{source} does not exist", hint=hint)
     if not source.is_file():
         return PreparationError(f"{source} is not a regular file", hint=hint)
-    if not (start := beginning(source)):
+    if not (start := read_beginning(source)):
         return PreparationError(f"{source} is empty", hint=hint)
     with suppress(ImageFileError):
         open_upright(source)
@@ -297,7 +299,7 @@ def _unsupported(source: Path) -> PreparationError:
     if start.startswith((b"PK\x03\x04", b"\x1f\x8b", b"7z\xbc\xaf", b"Rar!")):
         return PreparationError(f"{source} is an archive", hint="unpack it, and prepare the file or folder in it")
     if b"\0" not in start:
-        return PreparationError(f"{source} is not text in a known encoding", hint=AS_UTF8)
+        return PreparationError(f"{source} is not text in a known encoding", hint=ENCODING_HINT)
     return PreparationError(f"{source} has an unsupported format", hint=hint)
 
 

@@ -20,18 +20,18 @@ from fedbus.bus.errors import FedbusError
 from fedbus.data.errors import ImageFileError, QuestionError, TableError
 from fedbus.data.examples import Examples
 from fedbus.data.file_access import files_below, is_hidden
-from fedbus.data.formats.table_files import ENDINGS, read_table
+from fedbus.data.formats.table_files import TABLE_ENDINGS, read_table
 from fedbus.data.images.decoding import image_suffixes
 from fedbus.data.images.writing import ImageSource, image_file
 from fedbus.data.preparing.table_rows import row_entries
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import printable, short, some_of
 
-_PEEKED = 100
+_PEEKED_CELLS = 100
 """Cells of a column that are read to find out whether they name files."""
-_FOLDERS = 100
+_MAX_FOLDERS = 100
 """Maximum number of subfolders that are searched for images whose names in a table have no ending."""
-_TABLES, _TABLE_BYTES = 10, 1 << 24
+_MAX_TABLES, _TABLE_BYTES = 10, 1 << 24
 """Maximum number of tables beside a folder of images that are read to find its labels, and their maximum size."""
 
 
@@ -118,8 +118,8 @@ def table_of(images: Iterable[ImageSource], folder: Path) -> Path | None:
     names |= {os.path.splitext(name)[0] for name in names}
     for place in (folder, folder.absolute().parent):
         with suppress(OSError), os.scandir(place) as entries:
-            tables = sorted(entry.path for entry in entries if os.path.splitext(entry.name.lower())[1] in ENDINGS)
-            for path in tables[:_TABLES]:
+            tables = sorted(entry.path for entry in entries if os.path.splitext(entry.name.lower())[1] in TABLE_ENDINGS)
+            for path in tables[:_MAX_TABLES]:
                 with suppress(FedbusError):
                     table = read_table(Path(path)) if os.path.getsize(path) <= _TABLE_BYTES else None
                     column = table and file_column(table, place)
@@ -203,7 +203,7 @@ def _peek(column: NDArray[Any]) -> list[str]:
     """Return the first cells of a column that are not empty, or no cells if they cannot be names of files."""
     if column.ndim != 1 or column.dtype.kind not in "OUiu":
         return []
-    cells = list(islice((cell for cell in column.tolist() if cell is not None and cell != ""), _PEEKED))
+    cells = list(islice((cell for cell in column.tolist() if cell is not None and cell != ""), _PEEKED_CELLS))
     return [str(cell).strip() for cell in cells] if all(isinstance(cell, str | int) for cell in cells) else []
 
 
@@ -231,7 +231,7 @@ def _stems(folder: Path) -> set[str]:
                 stem, suffix = os.path.splitext(entry.name.lower())
                 if suffix in image_suffixes():
                     found.add(stem)
-                elif len(folders) <= _FOLDERS and not is_hidden(entry.name) and entry.is_dir(follow_symlinks=False):
+                elif len(folders) <= _MAX_FOLDERS and not is_hidden(entry.name) and entry.is_dir(follow_symlinks=False):
                     folders.append(Path(entry.path))
     return found
 

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.class_names import as_classes, bounded, sorted_names, unknown_classes
+from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names, unknown_classes
 from fedbus.data.dataset import MAX_ID, ImageEntry, SkippedEntry
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
@@ -34,7 +34,7 @@ from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, Quanti
 from fedbus.data.tables.table import Table, object_column
 from fedbus.data.wording import Note, count_of, quoted, some_of, summarised
 
-_MANY_SKIPPED = 0.1
+_WARNING_SHARE = 0.1
 """Share of skipped rows above which a note becomes a warning, because the others may not be typical."""
 
 
@@ -88,7 +88,7 @@ def vectors_of(
         predicted = QuantityLabel(name=label, low=low, high=high, levels=levels, unit=unit)
     else:
         found = classes or table.classes.get(label) or sorted_names(rows.labels.tolist())
-        predicted = ClassLabel(name=label, classes=bounded(tuple(found)))
+        predicted = ClassLabel(name=label, classes=check_name_lengths(tuple(found)))
     schema = TableSchema(
         columns=_filled(columns, rows.values[parts[0]]) if fill else columns,
         label=predicted,
@@ -97,7 +97,7 @@ def vectors_of(
         decimal=contents.notation.decimal,
         day_first=contents.notation.day_first,
     )
-    _describe(schema, note)
+    _note_columns(schema, note)
     for sentence in details:
         note(sentence)
     return rows.examples(schema, parts)
@@ -214,9 +214,9 @@ class _Rows:
                 hint=f"add --gaps fill, or leave columns out: --without NAME, once for each{where}",
             )
         lost = f"skipped {count_of(len(reasons), 'row')} with a gap"
-        of_class = _greatest_loss("class", self.labels.tolist(), reasons, 0.5) if self.labels.dtype == object else ""
-        if of_class or len(reasons) > _MANY_SKIPPED * len(table):
-            of_user = _greatest_loss("user", users_of(table, user), reasons, 0) if user in table.columns else ""
+        of_class = _describe_loss("class", self.labels.tolist(), reasons, 0.5) if self.labels.dtype == object else ""
+        if of_class or len(reasons) > _WARNING_SHARE * len(table):
+            of_user = _describe_loss("user", users_of(table, user), reasons, 0) if user in table.columns else ""
             lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{of_class}{of_user}"
         self.note(f"{lost}; --gaps fill keeps them, with the mean of the column{where}")
         self.values = self.values[self.skip(reasons)]
@@ -282,7 +282,7 @@ def row_entries(
     return [ImageEntry(id=name, source=name, label=labels[row], user=users[row]) for row, name in names]
 
 
-def _describe(schema: TableSchema, note: Note) -> None:
+def _note_columns(schema: TableSchema, note: Note) -> None:
     """Note which column is the label, and which columns are left out."""
     label = schema.label
     if isinstance(label, QuantityLabel):
@@ -352,7 +352,7 @@ def _are_numbers(classes: Sequence[str] | None) -> bool:
         return False
 
 
-def _greatest_loss(group: str, names: Sequence[str | None], skipped: Iterable[int], above: float) -> str:
+def _describe_loss(group: str, names: Sequence[str | None], skipped: Iterable[int], above: float) -> str:
     """Name the user or class that loses the largest share of rows, if it is `above`, as the end of a sentence."""
     rows, lost = Counter(names), Counter(name for row in skipped if (name := names[row]) is not None)
     most = max(lost, key=lambda name: (lost[name] / rows[name], lost[name]), default=None)

@@ -16,17 +16,17 @@ from fedbus.data.errors import QuestionError
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_images import file_column, image_column
 from fedbus.data.splits import MIN_USERS
-from fedbus.data.tables.content import UNIQUE_WORDS, Content, Contents, has_sentences, useless
+from fedbus.data.tables.content import UNIQUE_WORDS, Content, Contents, has_sentences, why_useless
 from fedbus.data.tables.label import find_label, label_choices, usual_label
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, some_of
 
-TEXT = "text"
+TEXT_COLUMN = "text"
 """Name of a column that has texts, however short they are."""
-USER = "user"
+USER_COLUMN = "user"
 """Name of a column that has the users of labelled texts."""
-_PERSON = re.compile(
+_PERSON_COLUMN = re.compile(
     r"(patient|subject|participant|person|user|speaker|writer|author|customer|client)[\W_]*(id|no|nr|number|name|code)?\W*",
     re.IGNORECASE,
 )
@@ -77,14 +77,14 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
     others = [name for name in table.columns if name not in (options.label, options.user, table.user, *options.without)]
     if pixels := _pixels(table, [name for name in others if name != declared]):
         return TableUse("pixels", pixels, declared or _label(table, options, pixels, note))
-    texts = [name for name in others if name == TEXT or has_sentences(table.cells(name))]
+    texts = [name for name in others if name == TEXT_COLUMN or has_sentences(table.cells(name))]
     if not texts:
         return TableUse("rows", label=declared)
-    text = TEXT if TEXT in texts else texts[0]
+    text = TEXT_COLUMN if TEXT_COLUMN in texts else texts[0]
     label = options.label or declared or usual_label(others)
     others = [name for name in others if name not in (*texts, label)]
     contents = Contents(table, _likely_notation(table, others))
-    if label is None and (text == TEXT or not others):
+    if label is None and (text == TEXT_COLUMN or not others):
         _note_further_texts(text, texts, "", note)
         labels = possible_labels(contents, others)
         classified = f"; to classify them: --text {quote(text)} --label {quote(labels[0])}" if labels else ""
@@ -94,11 +94,11 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
     if label is None:
         label = find_label(table.source, contents.of(others))
         others.remove(label)
-    inputs = [name for name in others if name not in table.nameless and name.lower() != USER]
-    if any(not useless(name, contents[name]) for name in inputs):
+    inputs = [name for name in others if name not in table.nameless and name.lower() != USER_COLUMN]
+    if any(not why_useless(name, contents[name]) for name in inputs):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
         return TableUse("rows", label=label)
-    texts += [name for name in inputs if useless(name, contents[name]) == UNIQUE_WORDS]
+    texts += [name for name in inputs if why_useless(name, contents[name]) == UNIQUE_WORDS]
     _note_further_texts(text, [name for name in texts if name != label], f" --label {quote(label)}", note)
     return TableUse("classified", text, label, _user(table, options, note))
 
@@ -123,7 +123,7 @@ def _declared_label(table: Table, options: SourceOptions, note: Note) -> str | N
 
 def _user(table: Table, options: SourceOptions, note: Note) -> str | None:
     """Return the column that is called `user`, unless the users are known or an option names this column."""
-    name = next((name for name in table.columns if name.lower() == USER), None)
+    name = next((name for name in table.columns if name.lower() == USER_COLUMN), None)
     if name is None or options.user or table.user or name in options.column_names:
         return None
     note(f"the column {name} has the users; --without {name} ignores them")
@@ -178,7 +178,7 @@ def note_user_column(table: Table, options: SourceOptions, note: Note) -> None:
     if options.user or table.user:
         return
     for name, column in table.columns.items():
-        if _PERSON.fullmatch(name) and column.ndim == 1 and name not in (options.label, options.text):
+        if _PERSON_COLUMN.fullmatch(name) and column.ndim == 1 and name not in (options.label, options.text):
             persons = len({*table.texts(name, "--user")} - {None})
             if MIN_USERS <= persons <= len(table) / 2:
                 note(

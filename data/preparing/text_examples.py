@@ -15,8 +15,8 @@ import numpy as np
 from fedbus.data.dataset import MAX_ID, ImageEntry, SkippedEntry
 from fedbus.data.errors import TableError, TextError
 from fedbus.data.examples import Examples
-from fedbus.data.formats.text_files import Texts, joined
-from fedbus.data.preparing.options import TOKENS, SourceOptions
+from fedbus.data.formats.text_files import Texts, join_texts
+from fedbus.data.preparing.options import DEFAULT_TOKENS, SourceOptions
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import PADDING, Tokenizer, open_tokenizer, usual_length
@@ -114,7 +114,7 @@ def texts_of(
 def split_windows(texts: Sequence[Texts], options: SourceOptions, splitter: Splitter) -> list[Examples]:
     """Return windows of texts, of which a model learns to predict the next token."""
     tokenizer = open_tokenizer(options.tokenizer)
-    tokens = options.tokens or TOKENS
+    tokens = options.tokens or DEFAULT_TOKENS
     stride = options.stride or max(1, tokens // 8)
     if splitter.share is not None:
         whole = texts[0]
@@ -129,7 +129,7 @@ def split_windows(texts: Sequence[Texts], options: SourceOptions, splitter: Spli
 def without_labels(texts: LabelledTexts) -> Texts:
     """Return the texts by user, or else by the file that the name of their row mentions."""
     files = [re.sub(r" ?\brow \d+$", "", row) for row in texts.rows]
-    return joined(texts.texts, [user or file for user, file in zip(texts.users, files, strict=True)])
+    return join_texts(texts.texts, [user or file for user, file in zip(texts.users, files, strict=True)])
 
 
 def classified_parts(sources: Sequence[LabelledTexts], options: SourceOptions, note: Note) -> list[Examples]:

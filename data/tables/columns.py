@@ -8,14 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.data.tables.content import (
-    CONSTANT,
-    ID,
-    ROW_NUMBER,
-    Content,
-    series_of,
-    useless,
-)
+from fedbus.data.tables.content import CONSTANT, ID, ROW_NUMBER, Content, series_of, why_useless
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
     CategoryColumn,
@@ -31,7 +24,7 @@ from fedbus.data.tables.table import as_text
 
 NOT_CHOSEN, NOT_WANTED = "not chosen", "not wanted"
 """Reasons that the caller gave."""
-_COUNTS = ("freq", "frequency", "count", "n")
+_COUNT_NAMES = ("freq", "frequency", "count", "n")
 """Usual names, in lower case, of columns that count the rows that a summary of a table has merged."""
 
 
@@ -71,7 +64,7 @@ def select_columns(
             reasons[name] = NOT_WANTED if name in without else "it has no name"
         # Constant pixels at the border belong to the image. An array has its parts in one column.
         elif contents[name].numbers.ndim == 1 and (name not in in_series or contents[name].kind != "number"):
-            reasons[name] = useless(name, contents[name])
+            reasons[name] = why_useless(name, contents[name])
     selection = _selection(contents, reasons)
     for kept in ({CONSTANT}, {ID, ROW_NUMBER}, {CONSTANT, ID, ROW_NUMBER}):
         if values in (None, width_of(selection.columns)):
@@ -85,7 +78,7 @@ def select_columns(
 def column_of_counts(columns: Sequence[Column]) -> str | None:
     """Return the column that may count equal rows, by its name, if all others have categories."""
     numbers = [column for column in columns if not isinstance(column, CategoryColumn | YesNoColumn)]
-    is_count = len(numbers) == 1 < len(columns) and numbers[0].name.lower() in _COUNTS
+    is_count = len(numbers) == 1 < len(columns) and numbers[0].name.lower() in _COUNT_NAMES
     return numbers[0].name if is_count else None
 
 

@@ -18,13 +18,13 @@ from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, days_in, is_code, numbers_in, without_unit
 from fedbus.data.tables.table import Cells, Table, distinct_cells
 
-Kind = Literal["number", "date", "yes-no", "words"]
-_AMOUNTS: tuple[Kind, ...] = ("number", "date")
-_PEEKED = 1_000
+CellKind = Literal["number", "date", "yes-no", "words"]
+_AMOUNT_KINDS: tuple[CellKind, ...] = ("number", "date")
+_PEEKED_CELLS = 1_000
 """Distinct cells that show whether a column has numbers, dates, or yes and no at all."""
-MOST = 0.8
+READABLE_SHARE = 0.8
 """Smallest share of readable cells in a column of numbers or dates. The others are mistakes, or marks as in `<0.1`."""
-_MISTAKES = 10
+_MAX_MISTAKES = 10
 """Most distinct words that are mistakes in a column with fewer numbers than that. More are ids, such as `PC 17599`."""
 MANY_ROWS = 20
 """Minimum number of rows to recognise a column of row numbers. In fewer rows, consecutive numbers may be chance."""
@@ -34,9 +34,11 @@ CONSTANT, ID, ROW_NUMBER = "the same value in all rows", "an id", "it numbers th
 """Reasons to leave out a column that a model may take all the same."""
 UNIQUE_WORDS = "nearly every row has another word"
 """Reason to leave out a column of names or short texts."""
-_ID = re.compile(r"(?is:(?:.*[\W_])?(?:id|uuid|guid))|.*[a-z](?:Id|ID)")
-_SERIAL = re.compile(r"(?i)(sample|case|record|serial|row|specimen|patient|subject)[\W_]*(code ?)?(number|no|nr)\W*")
-_FEW = 5
+_ID_NAME = re.compile(r"(?is:(?:.*[\W_])?(?:id|uuid|guid))|.*[a-z](?:Id|ID)")
+_SERIAL_NAME = re.compile(
+    r"(?i)(sample|case|record|serial|row|specimen|patient|subject)[\W_]*(code ?)?(number|no|nr)\W*"
+)
+_FEW_WORDS = 5
 """Largest number of distinct words that are categories in any table, however short."""
 _TEXT_LENGTH = 30
 """Average number of characters above which words that hardly recur are free text."""
@@ -55,7 +57,7 @@ class Content:
         example: index of the first row with such a cell, and the cell.
     """
 
-    kind: Kind
+    kind: CellKind
     numbers: NDArray[Any]
     cells: Cells | None = None
     unreadable: int = 0
@@ -93,7 +95,7 @@ class Content:
         return len(self.numbers) - int(np.isnan(self.numbers.reshape(len(self.numbers), -1)).any(axis=1).sum())
 
 
-def read_as(kind: Kind, column: NDArray[Any] | Cells, notation: Notation, *, unit: str | None = None) -> Content:
+def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *, unit: str | None = None) -> Content:
     """Read the cells of a column as being of one kind.
 
     Numbers may have the given unit. By default, they may have any unit that all of them have.
@@ -126,7 +128,7 @@ def read_as(kind: Kind, column: NDArray[Any] | Cells, notation: Notation, *, uni
     return Content(kind, cells.spread(numbers), cells, int(cells.counts[unreadable].sum()), example)
 
 
-def _typed(kind: Kind, column: NDArray[Any]) -> NDArray[Any]:
+def _typed(kind: CellKind, column: NDArray[Any]) -> NDArray[Any]:
     """Return a column of numbers, truth values or dates as numbers, with NaN for those of another kind."""
     if column.dtype.kind == "M" and kind == "date":
         days: NDArray[np.float64] = (column - np.datetime64(0, "us")) / np.timedelta64(1, "D")
@@ -140,24 +142,24 @@ def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
     """Find out what a column contains."""
     if isinstance(column, np.ndarray):
         if column.dtype != object:
-            kinds: dict[str, Kind] = {"b": "yes-no", "M": "date"}
+            kinds: dict[str, CellKind] = {"b": "yes-no", "M": "date"}
             return read_as(kinds.get(column.dtype.kind, "number"), column, notation)
         column = distinct_cells(column)
     values = column.values
-    start = {str(value).lower() for value in values[:_PEEKED]}
+    start = {str(value).lower() for value in values[:_PEEKED_CELLS]}
     if start <= YES | NO and len(start & YES) == len(start & NO) == 1:
         return read_as("yes-no", column, notation)
     words = read_as("words", column, notation)
     if not values or any(isinstance(value, str) and is_code(value) for value in values):
         return words
     amounts = without_unit(column)
-    peeked = Cells(amounts.values[:_PEEKED], np.arange(min(_PEEKED, len(values))))
-    for kind in _AMOUNTS:
+    peeked = Cells(amounts.values[:_PEEKED_CELLS], np.arange(min(_PEEKED_CELLS, len(values))))
+    for kind in _AMOUNT_KINDS:
         if 2 * read_as(kind, peeked, notation, unit="").filled > len(peeked.values):
             content = read_as(kind, amounts, notation, unit="")
             # Where many cells are words, a column has categories if they recur, and mistakes if only a few differ.
-            has_ids = kind == "number" and sum(str(value)[:1].isalpha() for value in peeked.values) > _MISTAKES
-            if content.filled >= MOST * words.filled or (2 * words.distinct > words.filled and not has_ids):
+            has_ids = kind == "number" and sum(str(value)[:1].isalpha() for value in peeked.values) > _MAX_MISTAKES
+            if content.filled >= READABLE_SHARE * words.filled or (2 * words.distinct > words.filled and not has_ids):
                 return content
     return words
 
@@ -195,7 +197,7 @@ def _yes_or_no(value: Any) -> float:
     return 1 if word in YES or word in ("1", "1.0") else 0 if word in NO or word in ("0", "0.0") else np.nan
 
 
-def useless(name: str, content: Content) -> str:
+def why_useless(name: str, content: Content) -> str:
     """Return why a column tells a model nothing, or an empty string if it may tell something."""
     rows = content.rows
     if not content.filled:
@@ -208,7 +210,7 @@ def useless(name: str, content: Content) -> str:
         return ID
     if content.kind == "words" and has_sentences(content.cells):
         return "free text"
-    if content.kind == "words" and content.distinct > max(_FEW, content.filled / 2):
+    if content.kind == "words" and content.distinct > max(_FEW_WORDS, content.filled / 2):
         return UNIQUE_WORDS
     return ROW_NUMBER if is_row_number(content) else ""
 
@@ -216,7 +218,7 @@ def useless(name: str, content: Content) -> str:
 def is_id(name: str, content: Content) -> bool:
     """Return whether a column has ids, by its name. Their values may recur, for example for a patient."""
     whole = content.kind == "words" or (content.kind == "number" and not content.has_fractions)
-    return whole and _ID.fullmatch(name) is not None
+    return whole and _ID_NAME.fullmatch(name) is not None
 
 
 def may_be_id(name: str, content: Content) -> bool:
@@ -225,7 +227,7 @@ def may_be_id(name: str, content: Content) -> bool:
         return False
     if name == "column 1":
         return content.distinct > 0.9 * content.filled and bool(np.nanmin(content.numbers) >= 1_000)
-    return _SERIAL.fullmatch(name) is not None
+    return _SERIAL_NAME.fullmatch(name) is not None
 
 
 def may_be_time(content: Content) -> bool:
@@ -246,7 +248,7 @@ def has_sentences(cells: Any) -> bool:
     """Return whether the cells of a column are sentences or longer texts, which hardly recur."""
     if not isinstance(cells, Cells) or 2 * len(cells.values) <= cells.filled:
         return False
-    texts = [value for value in cells.values[:_PEEKED] if isinstance(value, str)]
+    texts = [value for value in cells.values[:_PEEKED_CELLS] if isinstance(value, str)]
     return bool(texts) and sum(map(len, texts)) > _TEXT_LENGTH * len(texts) and any(" " in text for text in texts)
 
 

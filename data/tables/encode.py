@@ -10,20 +10,8 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
 from fedbus.data.tables.columns import width_of
-from fedbus.data.tables.content import (
-    MOST,
-    Content,
-    Contents,
-    Kind,
-    read_as,
-)
-from fedbus.data.tables.schema import (
-    CategoryColumn,
-    Column,
-    DateColumn,
-    NumberColumn,
-    names_of,
-)
+from fedbus.data.tables.content import READABLE_SHARE, CellKind, Content, Contents, read_as
+from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, names_of
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import count_of, quoted, some_of, summarised
@@ -56,7 +44,7 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
     unknown, unreadable, outside = [], [], []
     for column, at in positions_of(columns):
         target = values[:, at]
-        kind: Kind = "words" if isinstance(column, CategoryColumn) else column.type
+        kind: CellKind = "words" if isinstance(column, CategoryColumn) else column.type
         content = contents[column.name]
         unit = column.unit if isinstance(column, NumberColumn) else ""
         if content.kind != kind or content.unit != unit:
@@ -72,7 +60,7 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
             )
         target[:] = numbers - _day(column.first) if isinstance(column, DateColumn) else numbers
         if isinstance(column, NumberColumn) and not known:
-            outside += _outside(column, numbers)
+            outside += _range_notes(column, numbers)
     notes = (
         *summarised(unknown, "columns have words that are not in the schema"),
         *summarised(unreadable, "columns have cells that cannot be read"),
@@ -116,7 +104,7 @@ def _check_readable(table: Table, name: str, content: Content, unit: str) -> lis
         return []
     row, cell = content.example
     kind = {"number": "finite number", "date": "date"}.get(content.kind, "yes or no") + (f" in {unit}" if unit else "")
-    if content.filled < MOST * (content.filled + content.unreadable):
+    if content.filled < READABLE_SHARE * (content.filled + content.unreadable):
         raise TableError(
             f"{table.source}, {table.row(row)}, column {name}: {quoted(cell)} is not a {kind}",
             hint=f"correct it, or leave the column out: --without {name!r}",
@@ -125,7 +113,7 @@ def _check_readable(table: Table, name: str, content: Content, unit: str) -> lis
     return [f"{name}: {quoted(cell)} in {table.row(row)} is not a {kind} and counts as empty{others}"]
 
 
-def _outside(column: NumberColumn, numbers: NDArray[Any]) -> list[str]:
+def _range_notes(column: NumberColumn, numbers: NDArray[Any]) -> list[str]:
     count = int(np.count_nonzero((numbers < column.low) | (numbers > column.high)))
     return [f"{column.name}: {count_of(count, 'value')} outside {column.low:g} to {column.high:g}"] if count else []
 

@@ -19,17 +19,17 @@ from fedbus.data.tables.table import as_text
 from fedbus.data.wording import count_of, listed, quoted, some_of, summarised
 
 LabelMarks = Literal["class", "gap"]
-LABELS = ("label", "labels", "class", "target", "y")
+LABEL_NAMES = ("label", "labels", "class", "target", "y")
 """Column names that are recognised as the label, in lower or upper case."""
 MAX_LEVELS = 1_000
 """Maximum number of levels of a quantity. The steps between them are far smaller than a model's error."""
-_MANY = 20
+_MANY_CLASSES = 20
 """Number of distinct values above which a column is rarely recognised as one of classes."""
 _ROWS_PER_CLASS = 10
 """Rows for each distinct number below which a label with many of them is a quantity."""
-_RECURRING = 0.1
+_RECURRING_SHARE = 0.1
 """Rows of a mark such as NA, as a share of those of the median class, from which it may be a class."""
-_LETTERS = 10
+_MANY_LETTERS = 10
 """Number of single characters among which a blank is a character, too. Fewer may be grades or codes."""
 
 
@@ -37,7 +37,7 @@ def usual_label(names: Iterable[str]) -> str | None:
     """Return the first column with a usual name for labels, if there is one."""
     found = {name.lower(): name for name in reversed([*names])}
     # Beside x and z, the column y has one of three coordinates.
-    usual = [name for name in LABELS if name in found and not (name == "y" and {"x", "z"} <= found.keys())]
+    usual = [name for name in LABEL_NAMES if name in found and not (name == "y" and {"x", "z"} <= found.keys())]
     return min((found[name] for name in usual), key=[*names].index, default=None)
 
 
@@ -54,7 +54,7 @@ def find_label(source: str, contents: Mapping[str, Content]) -> str:
         return likely[0]
     choices = label_choices(contents)
     shown = listed(contents, 20)
-    examples = ", or ".join(f"--label {name!r} with {_some_values(contents[name])}" for name in choices[:2])
+    examples = ", or ".join(f"--label {name!r} with {_values_text(contents[name])}" for name in choices[:2])
     raise QuestionError(
         f"{source} has no column with a usual name for labels; it has {shown}",
         hint=f"name the column that a model should predict, for example {examples}" if choices else "",
@@ -83,7 +83,7 @@ def label_choices(contents: Mapping[str, Content]) -> tuple[str, ...]:
     return tuple(dict.fromkeys([*first, *likely, *reversed(usual), *names]))
 
 
-def _some_values(content: Content) -> str:
+def _values_text(content: Content) -> str:
     """Return the first distinct cells of a column for a message."""
     values = content.cells.values if content.cells else dict.fromkeys(content.numbers[:100].ravel()[:100].tolist())
     shown = [quoted(text) for value in [*values][:3] if (text := as_text(value))]
@@ -110,14 +110,14 @@ def check_recurring(source: str, name: str, labels: Sequence[str], contents: Map
 
 def _hardly_recur(classes: int, rows: int) -> bool:
     """Return whether most classes have a single row. In a short table, this may be chance."""
-    return rows >= _MANY and 2 * classes > rows
+    return rows >= _MANY_CLASSES and 2 * classes > rows
 
 
 def _has_classes(content: Content) -> bool:
     """Return whether a column has few values that recur: words, yes and no, or two whole numbers."""
     if content.kind == "number" and content.has_fractions:
         return False
-    most = {"words": _MANY, "yes-no": 2, "number": 2}.get(content.kind, 0)
+    most = {"words": _MANY_CLASSES, "yes-no": 2, "number": 2}.get(content.kind, 0)
     return content.numbers.ndim == 1 and 2 <= content.distinct <= most and content.filled >= 3 * content.distinct
 
 
@@ -125,7 +125,7 @@ def is_quantity(content: Content) -> bool:
     """Return whether a label has amounts: numbers with nearly as many values as rows, or many fractions."""
     if content.kind != "number" or content.numbers.ndim > 1 or content.filled < _ROWS_PER_CLASS:
         return False
-    if content.distinct <= _MANY:
+    if content.distinct <= _MANY_CLASSES:
         return content.distinct > 0.8 * content.filled
     return content.filled < _ROWS_PER_CLASS * content.distinct or content.has_fractions
 
@@ -193,9 +193,9 @@ def merged_labels(
         if others:
             notes.append(f"the class {quoted(text)} is also written {some_of([quoted(other) for other, _ in others])}")
     notes = summarised(notes, "classes are written in several ways")
-    rare = [quoted(text) for found in spellings.values() for text in found if found.total() == 1]
-    if rare and len(spellings) <= _MANY <= len(labels):
-        notes.append(f"only one row has the class {some_of(rare)}")
+    single = [quoted(text) for found in spellings.values() for text in found if found.total() == 1]
+    if single and len(spellings) <= _MANY_CLASSES <= len(labels):
+        notes.append(f"only one row has the class {some_of(single)}")
     if marks is None and not known and (found_marks := sorted({quoted(plain(gap)) for gap in gaps if plain(gap)})):
         notes.append(
             f"{some_of(found_marks)} in {name} means that a row has no label; --label-marks class makes it a class"
@@ -213,7 +213,7 @@ def _marks_of_classes(name: str, counts: Counter[str], marks: set[str], *, is_an
     if is_answered:
         return marks
     signs = {label for label in others if not label.isalnum()} - {"+"}
-    if are_characters and (signs or (" " in marks and len(others) >= _LETTERS)):
+    if are_characters and (signs or (" " in marks and len(others) >= _MANY_LETTERS)):
         # The label is the next character of a text.
         return marks
     classes = {mark for mark in marks if plain(mark) in ("-", "--") and "+" in others}
@@ -221,7 +221,7 @@ def _marks_of_classes(name: str, counts: Counter[str], marks: set[str], *, is_an
         return classes
     usual = median(others.values())
     for mark in sorted(marks - classes, key=lambda mark: (-counts[mark], mark)):
-        if counts[mark] > 1 and counts[mark] >= _RECURRING * usual and not mark.strip().startswith("#"):
+        if counts[mark] > 1 and counts[mark] >= _RECURRING_SHARE * usual and not mark.strip().startswith("#"):
             raise QuestionError(
                 f"the label {name} is {quoted(plain(mark) or mark)} in {counts[mark]:,} of {counts.total():,} rows: "
                 f"is this a class like {quoted(next(iter(others)))}, or do these rows have no label?",

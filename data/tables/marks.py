@@ -1,4 +1,4 @@
-"""Recognise gaps, yes and no, values, and the index of a data frame in the texts of a table."""
+"""Recognise what a single cell's text stands for: a gap, yes or no, a value, or the index of a data frame."""
 
 from __future__ import annotations
 

@@ -19,11 +19,11 @@ from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import quoted
 
 Decimal = Literal[".", ","]
-_PROOFS = 100
+_DECIDING_CELLS = 100
 """Number of cells that show a decimal sign after which a column is settled. A few may be misspelt."""
 _CURRENCY = r"(?:[€$£¥]|EUR|USD|GBP|CHF)"
 _BLANKS = " \u00a0\u2009\u202f"
-_AMBIGUOUS = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
+_AMBIGUOUS_NUMBER = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
 """A number that may have a decimal sign, or one between thousands."""
 DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
 """Values of the option that settles the order of day and month."""
@@ -36,9 +36,9 @@ _TIME = re.compile(
     r"(?P<gap>T|,? )\d{1,2}:\d{2}(?P<seconds>:\d{2})?(?P<fraction>\.\d+)?(?P<half> ?[AaPp][Mm])?"
     r"(?P<zone> ?(?:Z|[-+]\d{2}:?\d{2}))?"
 )
-_FORMATS = 5
+_MAX_DATE_FORMATS = 5
 """Maximum number of notations of dates in a column. Files that were edited by hand have some."""
-_MOST = 5
+_MAX_UNITS = 5
 """Maximum number of units in a column. With more of them, the cells are codes such as the seats 12A and 14F."""
 _AMOUNT = re.compile(
     # Words before a number often name a thing, as in "room 5", so only currencies count as units there.
@@ -58,7 +58,7 @@ class Notation(NamedTuple):
     day_first: bool = False
 
 
-def _number(decimal: str, thousands: str) -> re.Pattern[str]:
+def _number_pattern(decimal: str, thousands: str) -> re.Pattern[str]:
     """Return the pattern of a number. Signs between thousands must have groups of three digits behind them.
 
     A number does not begin with 0 and another digit: 01234 is a code.
@@ -70,7 +70,7 @@ def _number(decimal: str, thousands: str) -> re.Pattern[str]:
     )
 
 
-_NUMBERS: dict[Decimal, re.Pattern[str]] = {".": _number(".", ","), ",": _number(",", ".")}
+_NUMBERS: dict[Decimal, re.Pattern[str]] = {".": _number_pattern(".", ","), ",": _number_pattern(",", ".")}
 
 
 def _signed(text: str, *, whole: bool = False) -> str:
@@ -147,7 +147,7 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
     doubts: list[tuple[str, Sequence[str]]] = []
     for name, cells in columns.items():
         texts = [_signed(value) for value in cells.values if isinstance(value, str)]
-        if not _has_numbers(texts[:_PROOFS]):
+        if not _has_numbers(texts[:_DECIDING_CELLS]):
             continue
         signs = Counter[Decimal]()
         examples: dict[Decimal, str] = {}
@@ -157,12 +157,12 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
                 if len(readings) == 1:
                     signs[readings[0]] += 1
                     examples.setdefault(readings[0], text)
-                    if signs.total() == _PROOFS:
+                    if signs.total() == _DECIDING_CELLS:
                         break
         if signs:
             sign = signs.most_common(1)[0][0]
             proofs.setdefault(sign, (name, examples[sign]))
-        elif any(map(_AMBIGUOUS.fullmatch, texts)):
+        elif any(map(_AMBIGUOUS_NUMBER.fullmatch, texts)):
             doubts.append((name, texts))
     if len(proofs) == 2:
         (one, comma), (other, point) = proofs[","], proofs["."]
@@ -172,8 +172,8 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
     if usual is not None or not doubts:
         return usual or "."
     name, cells_in_doubt = doubts[0]
-    example = next(text for text in cells_in_doubt if _AMBIGUOUS.fullmatch(text))
-    beside = next((text for text in cells_in_doubt if not _AMBIGUOUS.fullmatch(text)), None)
+    example = next(text for text in cells_in_doubt if _AMBIGUOUS_NUMBER.fullmatch(text))
+    beside = next((text for text in cells_in_doubt if not _AMBIGUOUS_NUMBER.fullmatch(text)), None)
     if commas and (beside is None or "," in example):
         # Measurements are often written with three decimals. Among amounts with points between thousands, some would
         # be below 1.000. A comma in quotes separates thousands.
@@ -200,8 +200,10 @@ def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
     days = np.full(len(values), np.nan)
     texts = pandas.Series([value if isinstance(value, str) else None for value in values], dtype=object)
     left = np.flatnonzero(texts.notna())
-    for _ in range(_FORMATS):
-        format_ = next(filter(None, (_format(texts[index], day_first) for index in left[:_FORMATS].tolist())), None)
+    for _ in range(_MAX_DATE_FORMATS):
+        format_ = next(
+            filter(None, (_date_format(texts[index], day_first) for index in left[:_MAX_DATE_FORMATS].tolist())), None
+        )
         if format_ is None:
             break
         found = pandas.to_datetime(texts[left], format=format_, errors="coerce", utc=True)
@@ -212,7 +214,7 @@ def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
 
 def is_date(text: str) -> bool:
     """Return whether a text is written like a date, with or without a time."""
-    return _format(text, day_first=False) is not None
+    return _date_format(text, day_first=False) is not None
 
 
 def days_as_dates(days: NDArray[np.float64]) -> NDArray[np.datetime64]:
@@ -250,7 +252,7 @@ def _find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool
     )
 
 
-def _format(text: str, day_first: bool) -> str | None:
+def _date_format(text: str, day_first: bool) -> str | None:
     """Return the notation of a date for `strptime`, or None for other text."""
     if _MONTH.fullmatch(text):
         return "%Y-%m"
@@ -308,7 +310,7 @@ def units_in(cells: Cells) -> tuple[str, ...]:
         if isinstance(value, str) and value.lower() in NONE:
             continue
         units.add(_unit_of(value) if isinstance(value, str) else "")
-        if "" in units or len(units) > _MOST:
+        if "" in units or len(units) > _MAX_UNITS:
             return ()
     return tuple(sorted(units))
 

@@ -1,4 +1,4 @@
-"""A table as a reader or a data frame gives it: named columns, before anything is known about their meaning."""
+"""Hold a table as a reader or a data frame gives it: named columns, before their meaning is known."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from fedbus.data.tables.marks import GAPS
 from fedbus.data.tables.spellings import folded, plain
 from fedbus.data.wording import listed, some_of
 
-_SIMILAR = 0.6
+_MIN_SCORE = 0.6
 """Smallest similarity of a misspelt name to that of a column, so that one letter of three may differ."""
 HARMLESS_LENGTH, LENGTH_PER_BYTE = 1_000_000, 10
 """Rows, or values in a row, that any file may have, and further ones for each byte. Real data need a bit for each."""
@@ -155,7 +155,7 @@ class Table:
             from rapidfuzz.distance import OSA
 
             similar = process.extractOne(
-                name, list(self.columns), scorer=OSA.normalized_similarity, processor=folded, score_cutoff=_SIMILAR
+                name, list(self.columns), scorer=OSA.normalized_similarity, processor=folded, score_cutoff=_MIN_SCORE
             )
             raise TableError(
                 f"{self.source} has no column {name!r}; it has {some_of(list(self.columns), 20)}",
@@ -309,12 +309,12 @@ def as_text(value: Any) -> str | None:
     return value.decode("utf-8", "backslashreplace") if isinstance(value, bytes) else str(value)
 
 
-def table_of_frame(frame: Any, name: str = "the data frame") -> Table:
-    """Return the columns of a data frame. `name` is used in messages. Raise TableError if two have the same name."""
+def table_of_frame(frame: Any) -> Table:
+    """Return the columns of a data frame. Raise TableError if two have the same name."""
     names = [str(column) for column in frame.columns]
     if repeated := sorted({column for column in names if names.count(column) > 1}):
-        raise TableError(f"{name} has several columns named {some_of(repeated)}", hint="rename them")
-    return Table(name, {str(column): _frame_column(frame[column]) for column in frame.columns})
+        raise TableError(f"the data frame has several columns named {some_of(repeated)}", hint="rename them")
+    return Table("the data frame", {str(column): _frame_column(frame[column]) for column in frame.columns})
 
 
 def _frame_column(series: Any) -> NDArray[Any]:

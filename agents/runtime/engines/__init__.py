@@ -1,4 +1,4 @@
-"""The native engines, one module each, and the choice between them: ``ort_training.py`` is ``ort-training``.
+"""Choose and open a native engine. Each module here declares one: ``ort_training.py`` is ``ort-training``.
 
 An engine predicts with a model and trains it. To add an engine, add a module with an ``ENGINE``, which is an
 ``EngineMaker``. The module's name is that of the engine, with ``_`` for ``-``. It should import its libraries only when
@@ -71,7 +71,7 @@ class EngineMaker:
     rejection_reason: Callable[[], str | None] = lambda: None
 
 
-_ATTRIBUTES = ("label", "opens", "preference", "rejection_reason", "open")
+_MAKER_ATTRIBUTES = ("label", "opens", "preference", "rejection_reason", "open")
 
 
 @dataclass(frozen=True)
@@ -94,11 +94,11 @@ def engines() -> dict[str, EngineMaker]:
         EngineMalformedError: a module of this package does not define an engine. The message names its file.
     """
     names = [module.name for module in pkgutil.iter_modules(__path__)]
-    makers = {name.replace("_", "-"): _maker(name) for name in names}
+    makers = {name.replace("_", "-"): _import_maker(name) for name in names}
     return dict(sorted(makers.items(), key=lambda item: (-item[1].preference, item[0])))
 
 
-def _maker(name: str) -> EngineMaker:
+def _import_maker(name: str) -> EngineMaker:
     hint = "define ENGINE as in ort_training.py, or move the file out of agents/runtime/engines"
     try:
         maker = getattr(importlib.import_module(f"{__name__}.{name}"), "ENGINE", None)
@@ -107,7 +107,7 @@ def _maker(name: str) -> EngineMaker:
         raise EngineMalformedError(
             f"agents/runtime/engines/{name}.py cannot be imported: {type(error).__name__}: {error}", hint=hint
         ) from error
-    missing = [attribute for attribute in _ATTRIBUTES if not hasattr(maker, attribute)]
+    missing = [attribute for attribute in _MAKER_ATTRIBUTES if not hasattr(maker, attribute)]
     if maker is None or missing:
         problem = "has no ENGINE" if maker is None else f"has an ENGINE without {', '.join(missing)}"
         raise EngineMalformedError(f"agents/runtime/engines/{name}.py {problem}", hint=hint)
@@ -135,10 +135,10 @@ def choose(
     makers = engines() if known is None else known
     if wanted is not None and wanted not in makers:
         raise EngineUnknownError(f"there is no engine {wanted!r}, only {', '.join(makers)}")
-    obstacles = {name: _obstacle(maker, offered) for name, maker in makers.items() if wanted in (None, name)}
+    obstacles = {name: _why_unusable(maker, offered) for name, maker in makers.items() if wanted in (None, name)}
     for name, obstacle in obstacles.items():
         if obstacle is None:
-            return EngineChoice(name, makers[name], "it was requested" if wanted else _reason(obstacles, makers))
+            return EngineChoice(name, makers[name], "it was requested" if wanted else _why_chosen(obstacles, makers))
     raise EngineUnavailableError(
         "; ".join(f"{name} cannot be used: {obstacle}" for name, obstacle in obstacles.items()),
         hint=f"{'leave out --engine, or ' if wanted else ''}build the artifacts for an engine that runs here",
@@ -193,13 +193,13 @@ def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLa
     return FrozenLayers(hashlib.sha256(" ".join(parts).encode()).digest(), shape, shared_features())
 
 
-def _obstacle(maker: EngineMaker, offered: Collection[str] | None) -> str | None:
+def _why_unusable(maker: EngineMaker, offered: Collection[str] | None) -> str | None:
     if offered is not None and maker.opens not in offered:
         return f"the artifacts have files for {', '.join(offered) or 'no engine'} and not for {maker.opens}"
     return maker.rejection_reason()
 
 
-def _reason(obstacles: Mapping[str, str | None], makers: Mapping[str, EngineMaker]) -> str:
+def _why_chosen(obstacles: Mapping[str, str | None], makers: Mapping[str, EngineMaker]) -> str:
     if len(makers) == 1:
         return "it is the only engine"
     skipped = takewhile(lambda item: item[1] is not None, obstacles.items())

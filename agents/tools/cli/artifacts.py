@@ -32,7 +32,7 @@ from fedbus.artifacts.manifest import (
 from fedbus.artifacts.missing_packages import missing_package
 from fedbus.artifacts.model_input import assumed_pixels, form_of, quantity_of
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
-from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions, Option, parse_mode
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions, parse_mode
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested
 from fedbus.data.class_names import as_given, read_class_names
@@ -45,8 +45,6 @@ if TYPE_CHECKING:
 app = typer.Typer(
     help="Build and inspect training artifacts, the form of a model that clients train.", no_args_is_help=True
 )
-
-
 _ONNXRUNTIME_BUILDS = {
     ORT_TRAINING: "training build (1.19)",
     STEP: "standard builds (native, WebAssembly, WebGPU)",
@@ -54,19 +52,10 @@ _ONNXRUNTIME_BUILDS = {
     STEP_VIT: "WebAssembly with fedbus's kernels for the frozen layers",
 }
 """Builds of onnxruntime that can train with the artifacts, by engine."""
-
-
 _SHOWN_NAMES = 4
 """Number of parameters or layers that fit into a line."""
-
-
-WINDOW = 64
+DEFAULT_WINDOW = 64
 """Default context length of a language model in tokens."""
-
-
-@app.callback()
-def _artifacts() -> None:
-    """Build and inspect training artifacts, the form of a model that clients train."""
 
 
 def _with_build_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -74,7 +63,7 @@ def _with_build_options(command: Callable[..., None]) -> Callable[..., None]:
     *parameters, _ = inspect.signature(command, eval_str=True).parameters.values()
     for name, hint in get_type_hints(BuildOptions, include_extras=True).items():
         match get_args(hint):
-            case (values, Option() as option):
+            case (values, BuildFlag() as option):
                 declared = typer.Option(f"--{name.replace('_', '-')}", help=option.help, min=option.least)
                 default = None if option.suggested else getattr(BuildOptions, name)
                 annotation: Any = Annotated[values | None, declared]
@@ -123,7 +112,7 @@ def build(
         typer.Option(
             min=1,
             help="Context length of a language model in tokens, or length of the texts to classify. Default: "
-            f"{WINDOW}, or the length of the texts in --labels.",
+            f"{DEFAULT_WINDOW}, or the length of the texts in --labels.",
         ),
     ] = None,
     **settings: Any,
@@ -153,7 +142,7 @@ def build(
     command = f"fedbus {shlex.join(sys.argv[1:])}"
     with stages() as stage:
         manifest = build_artifacts(base, options, directory, command=command, stage=stage)
-    _print(manifest, directory)
+    _print_manifest(manifest, directory)
     if model is None and data is not None:
         for line in describe_suggested(manifest, data, directory):
             console.print(line, soft_wrap=True)
@@ -196,7 +185,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     if is_language_model(model):
         if classes:
             errors.print(f"{model} predicts the next token and has no classes, so the class names have no effect")
-        return load_language_model(model, tokens=window or WINDOW)
+        return load_language_model(model, tokens=window or DEFAULT_WINDOW)
     if quantity is not None:
         raise ExportError(
             f"{model} is a classifier, and the labels are quantities",
@@ -208,23 +197,23 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
 @app.command()
 def show(directory: Annotated[Path, typer.Argument(help="Folder of the artifacts.")]) -> None:
     """Show the contents of an artifact folder, and check its files against their SHA-256 digests."""
-    _print(load_manifest(directory), directory)
+    _print_manifest(load_manifest(directory), directory)
 
 
-def _print(manifest: ArtifactManifest, directory: Path) -> None:
+def _print_manifest(manifest: ArtifactManifest, directory: Path) -> None:
     model, optimizer = manifest.model, manifest.optimizer
     table = Table(box=None, show_header=False, title=f"{manifest.name} in {directory}", title_justify="left")
     rows = {
         "model": f"{model.architecture}, takes {form_of(model)}, licence: {model.licence}",
         **_labels_row(model),
         "trains": f"{manifest.mode}: {manifest.trainable_count:,} of {model.parameters_total:,} parameters"
-        f"{_trained_names(manifest)}",
+        f"{_describe_trained(manifest)}",
         "update": f"{manifest.trainable_count * 4:,} bytes",
         "optimizer": f"{optimizer.kind}, rate {optimizer.learning_rate}, decay {optimizer.weight_decay}, "
         f"clipping {optimizer.clip_norm or 'off'}, proximal term {optimizer.proximal or 'off'}, "
         f"label smoothing {manifest.label_smoothing}",
-        "vs PyTorch": _agreement(manifest.build),
-        **_reduced(manifest),
+        "vs PyTorch": _describe_agreement(manifest.build),
+        **_reduced_row(manifest),
         "engines": f"onnxruntime's {', '.join(_ONNXRUNTIME_BUILDS.get(name, name) for name in manifest.offered)}",
     }
     if activation := manifest.base.get("activation"):
@@ -234,7 +223,7 @@ def _print(manifest: ArtifactManifest, directory: Path) -> None:
         rows["warning"] = "; ".join(map(str, spots))
     if assumed := assumed_pixels(manifest):
         rows["pixels"] = assumed
-    if norms := _batch_norms(manifest):
+    if norms := _describe_batch_norms(manifest):
         rows["batch norm"] = norms
     if dropouts := manifest.build.dropouts:
         rows["dropout"] = f"off in {number_of(dropouts, 'layers')}, so that a repeated task gives the same update"
@@ -249,7 +238,7 @@ def _print(manifest: ArtifactManifest, directory: Path) -> None:
     console.print(table, soft_wrap=True)
 
 
-def _trained_names(manifest: ArtifactManifest) -> str:
+def _describe_trained(manifest: ArtifactManifest) -> str:
     """Return the names of the trained parameters, or of their layers if there are many. Empty if all are trained."""
     if manifest.trainable_count == manifest.model.parameters_total:
         return ""
@@ -262,7 +251,7 @@ def _trained_names(manifest: ArtifactManifest) -> str:
     return f": {', '.join(names)}"
 
 
-def _batch_norms(manifest: ArtifactManifest) -> str:
+def _describe_batch_norms(manifest: ArtifactManifest) -> str:
     """Return where the means and variances of the model's batch norms come from, or "" if it has none."""
     measured = sum(tensor.name.endswith("running_mean") for tensor in manifest.trainable)
     recorded = manifest.base.get("untrained_norms")
@@ -281,7 +270,7 @@ def _labels_row(model: ModelFacts) -> dict[str, str]:
     return {"classes": f"{len(model.classes)}: {first_of(model.classes, 5)}"}
 
 
-def _reduced(manifest: ArtifactManifest) -> dict[str, str]:
+def _reduced_row(manifest: ArtifactManifest) -> dict[str, str]:
     """Return a row about the frozen layers if they are not stored as float32."""
     if manifest.step is None or (reduced := manifest.step.reduced) is None:
         return {}
@@ -289,7 +278,7 @@ def _reduced(manifest: ArtifactManifest) -> dict[str, str]:
     return {"frozen layers": f"{reduced.stored}, activations within {reduced.features_error:.1e} of float32, {same}"}
 
 
-def _agreement(build: BuildInfo) -> str:
+def _describe_agreement(build: BuildInfo) -> str:
     """Return the largest differences between the artifacts and PyTorch."""
     errors_by_name = {
         "outputs": build.max_logit_error,

@@ -251,7 +251,7 @@ def _gelu(values: Tensor, approximate: str = "none") -> Any:
 
 def _gelu_backward(gradient: Tensor, values: Tensor, approximate: str = "none") -> Any:
     if approximate != "none":
-        return _REGISTERED[aten.gelu_backward.default](gradient, values, approximate=approximate)
+        return _TORCH_DECOMPOSITIONS[aten.gelu_backward.default](gradient, values, approximate=approximate)
     scaled = values * math.sqrt(0.5)
     density = (-0.5 * math.log(2 * math.pi) - scaled * scaled).exp()
     return gradient * (_normal_cdf(values) + values * density)
@@ -302,7 +302,7 @@ def _squeeze(values: Tensor, axes: Sequence[int]) -> Tensor:
 def _slice_backward(gradient: Tensor, extents: Sequence[int], axis: int, start: int, end: int, step: int) -> Any:
     extent = extents[axis]
     if step != 1 or not isinstance(extent, int):
-        return _REGISTERED[aten.slice_backward.default](gradient, extents, axis, start, end, step)
+        return _TORCH_DECOMPOSITIONS[aten.slice_backward.default](gradient, extents, axis, start, end, step)
     # Pad the gradient with zeros. torch's own decomposition is a scatter, which copies single values.
     before = min(start % extent if start < 0 else start, extent)
     after = extent - before - gradient.shape[axis]
@@ -310,7 +310,7 @@ def _slice_backward(gradient: Tensor, extents: Sequence[int], axis: int, start: 
 
 
 # Decompositions from torch. Those in _OWN take precedence.
-_REGISTERED = get_decompositions(
+_TORCH_DECOMPOSITIONS = get_decompositions(
     (
         aten.native_group_norm,
         aten.native_group_norm_backward,
@@ -326,7 +326,7 @@ _REGISTERED = get_decompositions(
         aten.slice_backward,
     )
 )
-_OWN = {
+_OWN_DECOMPOSITIONS = {
     aten.slice_backward.default: _slice_backward,
     aten.var_mean.correction: _variance_and_mean,
     aten.squeeze.dims: _squeeze,
@@ -347,4 +347,4 @@ _OWN = {
 @cache
 def decompositions() -> dict[Any, Callable[..., Any]]:
     """Return the functions that replace torch operators, by operator."""
-    return {**core_aten_decompositions(), **_REGISTERED, **_OWN}
+    return {**core_aten_decompositions(), **_TORCH_DECOMPOSITIONS, **_OWN_DECOMPOSITIONS}

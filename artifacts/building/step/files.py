@@ -44,7 +44,7 @@ from fedbus.artifacts.building.step.quantize import write_quantized
 from fedbus.artifacts.building.step.rewriting import mutates
 from fedbus.artifacts.building.step.split import split_frozen_prefix
 from fedbus.artifacts.building.step.trace import (
-    Layout,
+    FlatLayout,
     Traced,
     export_graph,
     frozen_tensors,
@@ -60,7 +60,7 @@ from fedbus.artifacts.manifest import MemoryEstimate, StepSpec
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
 
 _FLOAT_BYTES = 4
-_WITHOUT_MEMORY = (
+_FREE_OPERATORS = (
     "view", "reshape", "expand", "unsqueeze", "flatten", "contiguous", "dropout", "permute", "transpose", "add",
 )  # fmt: skip
 """Operators that the memory estimate ignores: their results are views, or no gradient needs them."""
@@ -68,12 +68,12 @@ OPSET = 20
 # The model's frozen tensors are stored in the ONNX file up to this size, and larger ones in the weights file.
 _INLINE_BYTES = 1024
 # Remove the chains of views that tracing leaves. Each view computes its shape from the batch size.
-_VIEWS = (no_op_expand_rule, no_op_transpose_rule, reshape_reshape_rule, transpose_transpose_rule)
-_CLEANING = (
+_VIEW_RULES = (no_op_expand_rule, no_op_transpose_rule, reshape_reshape_rule, transpose_transpose_rule)
+_CLEANING_PASSES = (
     RemoveUnusedNodesPass(),
     CommonSubexpressionEliminationPass(),
     RewritePass([materialize_reshape_shape_rule]),
-    RewritePass(_VIEWS),
+    RewritePass(_VIEW_RULES),
     IdentityEliminationPass(),
     CommonSubexpressionEliminationPass(),
     RemoveUnusedNodesPass(),
@@ -86,7 +86,7 @@ for _logger in ("torch.onnx", "onnx_ir", "onnxscript"):
 
 
 @dataclass(frozen=True)
-class Parts:
+class SplitModel:
     """A model as graphs: the whole model, its frozen backbone if it has one, and the trained part.
 
     Attributes:
@@ -102,7 +102,7 @@ class Parts:
     whole: GraphModule
     prefix: GraphModule | None
     trained: GraphModule
-    layout: Layout
+    layout: FlatLayout
     statistics: Mapping[str, torch.Tensor]
     example: torch.Tensor
     features: torch.Tensor
@@ -115,7 +115,7 @@ class Parts:
 
 
 @explain_export_errors()
-def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tensor) -> Parts:
+def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tensor) -> SplitModel:
     """Export a model in eval mode as graphs, and split off its frozen backbone.
 
     `order` lists the trained parameters, with the names from `model.plain_parameters`, in the order of the flat
@@ -133,12 +133,12 @@ def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tens
     if statistics:
         keep_variances_positive(trained, statistics)
         shapes |= {name: value.shape for name, value in statistics.items()}
-    layout = Layout(shapes, tuple(statistics))
+    layout = FlatLayout(shapes, tuple(statistics))
     plain = {exported_name(name): value for name, value in statistics.items()}
-    return Parts(model, whole, prefix, trained, layout, plain, example, features, outputs)
+    return SplitModel(model, whole, prefix, trained, layout, plain, example, features, outputs)
 
 
-def describe_norms(parts: Parts) -> dict[str, Any]:
+def describe_norms(parts: SplitModel) -> dict[str, Any]:
     """Return the entries of the manifest's `base` for batch norms that have never seen an example.
 
     Their statistics need batches of different examples, so runs train on all examples by default. `untrained_norms` is
@@ -149,7 +149,7 @@ def describe_norms(parts: Parts) -> dict[str, Any]:
 
 
 @explain_export_errors()
-def write_step(folder: Path, parts: Parts, loss: Loss, options: BuildOptions) -> StepSpec:
+def write_step(folder: Path, parts: SplitModel, loss: Loss, options: BuildOptions) -> StepSpec:
     """Write the graphs of backbone, prediction and training step, and the frozen weights. Return their description.
 
     If the backbone is stored as float16 or int8, its float32 version is written too.
@@ -164,7 +164,7 @@ def write_step(folder: Path, parts: Parts, loss: Loss, options: BuildOptions) ->
             f"the model has no frozen layers to store as {reduced}, because even its first weights are trained",
             hint="leave out --backbone-dtype, or train fewer layers, such as head or last-1",
         )
-    unused = _unused(parts)
+    unused = _unused_weights(parts)
     # A reduced backbone contains its own weights. Clients should not have to download the float32 ones as well.
     _write_weights(
         folder,
@@ -189,11 +189,11 @@ def write_step(folder: Path, parts: Parts, loss: Loss, options: BuildOptions) ->
     )
 
 
-def _frozen_weights(parts: Parts, graph: GraphModule) -> dict[str, torch.Tensor]:
+def _frozen_weights(parts: SplitModel, graph: GraphModule) -> dict[str, torch.Tensor]:
     return {exported_name(name): value for name, value in frozen_tensors(graph, parts.layout).items()}
 
 
-def _unused(parts: Parts) -> dict[str, torch.Tensor]:
+def _unused_weights(parts: SplitModel) -> dict[str, torch.Tensor]:
     """Return weights that no prediction uses, such as a mask token. An export of the full model needs them."""
     used = _frozen_weights(parts, parts.whole).keys() | {exported_name(name) for name in parts.layout.shapes}
     unused = {
@@ -203,11 +203,11 @@ def _unused(parts: Parts) -> dict[str, torch.Tensor]:
     return {exported_name(name): value.detach() for name, value in tensors if name in unused}
 
 
-def estimate_memory(parts: Parts) -> MemoryEstimate:
+def estimate_memory(parts: SplitModel) -> MemoryEstimate:
     """Estimate the memory that an engine needs to predict and to train, in bytes.
 
     A forward pass needs the inputs and the result of its largest operator. A training step also keeps the results of
-    the operators in the trained part. Operators in `_WITHOUT_MEMORY` do not count.
+    the operators in the trained part. Operators in `_FREE_OPERATORS` do not count.
     """
     peak = max(result + sum(inputs) for result, inputs in _sizes(parts.whole))
     parameters = sum(parameter.numel() for parameter in parts.model.parameters())
@@ -229,7 +229,7 @@ def _sizes(graph: GraphModule) -> list[tuple[int, list[int]]]:
     for node in graph.graph.find_nodes(op="call_function", target=LOOP):
         # onnxruntime holds the results of a loop twice while it puts the batch on their first axis.
         sizes[node] = 2 * sum(map(_values_per_example, node.meta["val"]))
-    ignored = tuple(f"aten.{name}." for name in _WITHOUT_MEMORY)
+    ignored = tuple(f"aten.{name}." for name in _FREE_OPERATORS)
     operators = [node for node in graph.graph.nodes if sizes[node] and not str(node.target).startswith(ignored)]
     return [(sizes[node], [sizes[value] for value in node.all_input_nodes]) for node in operators]
 
@@ -255,11 +255,11 @@ def _write_onnx(folder: Path, role: str, traced: Traced, weights: str = "weights
     Raises ExportError when the model needs operators that are not standard ONNX. torch raises its own errors when it
     cannot convert the program.
     """
-    model = _exported(traced)
+    model = _convert_program(traced)
     # Do not fold transposed weights, because the result would be stored a second time. onnxruntime transposes them when
     # it opens a session.
     fold_constants(model, should_fold=lambda node: False if node.op_type == "Transpose" else None)
-    ir.passes.Sequential(*_CLEANING)(model)
+    ir.passes.Sequential(*_CLEANING_PASSES)(model)
     if foreign := sorted({f"{node.domain}::{node.op_type}" for node in model.graph if node.domain}):
         raise ExportError(f"the model needs operators that are not standard ONNX: {', '.join(foreign)}")
     _refer_to_weights(model.graph.initializers, traced.constants, path_of(folder, weights))
@@ -285,7 +285,7 @@ def _refer_to_weights(initializers: Any, names: Mapping[str, str], weights: Path
         initializers[model_name] = value
 
 
-def _exported(traced: Traced) -> ir.Model:
+def _convert_program(traced: Traced) -> ir.Model:
     """Convert a program to ONNX operators.
 
     A traced step is decomposed already, and decomposing it again would take half of the build's time. So the program is

@@ -21,7 +21,7 @@ from torch import Tensor, cat
 from torch.onnx._internal.exporter._torchlib.ops.hop import call_op
 from torch.overrides import TorchFunctionMode
 
-Step = Callable[..., tuple[Tensor, ...]]
+CellStep = Callable[..., tuple[Tensor, ...]]
 _OPERATORS = {
     "add": "Add", "sub": "Sub", "mul": "Mul", "matmul": "MatMul",
     "sigmoid": "Sigmoid", "tanh": "Tanh", "relu": "Relu", "sign": "Sign",
@@ -32,8 +32,8 @@ _OPERATORS = {
 class Cell(NamedTuple):
     """The steps of one type of recurrent layer."""
 
-    forward: Step
-    backward: Step
+    forward: CellStep
+    backward: CellStep
 
 
 def _lstm(weight: Tensor, bias: Tensor, hidden: Tensor, memory: Tensor, given: Tensor) -> tuple[Tensor, ...]:
@@ -75,7 +75,7 @@ def _gru_backward(weight: Tensor, of_hidden: Tensor, of_output: Tensor, saved: T
     return of_product @ weight + kept, cat([of_reset, of_keep, of_value], 1), of_product
 
 
-def _plain(activation: Callable[[Tensor], Tensor], through: Callable[[Tensor, Tensor], Tensor]) -> Cell:
+def _plain_cell(activation: Callable[[Tensor], Tensor], through: Callable[[Tensor, Tensor], Tensor]) -> Cell:
     def forward(weight: Tensor, bias: Tensor, hidden: Tensor, given: Tensor) -> tuple[Tensor, ...]:
         new = activation(given + hidden @ weight + bias)
         return new, hidden, new
@@ -98,13 +98,13 @@ def _through_tanh(gradient: Tensor, result: Tensor) -> Tensor:
 CELLS = {
     "lstm": Cell(_lstm, _lstm_backward),
     "gru": Cell(_gru, _gru_backward),
-    "rnn_tanh": _plain(lambda values: values.tanh(), _through_tanh),
-    "rnn_relu": _plain(lambda values: values.relu(), lambda gradient, result: gradient * result.sign()),
+    "rnn_tanh": _plain_cell(lambda values: values.tanh(), _through_tanh),
+    "rnn_relu": _plain_cell(lambda values: values.relu(), lambda gradient, result: gradient * result.sign()),
 }
 """Cells by the name of torch's function for the whole layer."""
 
 
-def _step(cell: str, backward: bool) -> Step:
+def _step(cell: str, backward: bool) -> CellStep:
     """Return the step of a cell, or of its gradient."""
     return CELLS[cell].backward if backward else CELLS[cell].forward
 
@@ -214,7 +214,7 @@ def write_scan(
     )  # fmt: skip
 
 
-def _translate(step: Step, arguments: Sequence[ir.Value], nodes: list[ir.Node]) -> Sequence[ir.Value]:
+def _translate(step: CellStep, arguments: Sequence[ir.Value], nodes: list[ir.Node]) -> Sequence[ir.Value]:
     """Append the operators of a step to `nodes`, and return its results."""
     graph = torch.fx.symbolic_trace(step).graph
     values: dict[torch.fx.Node, Any] = dict(zip(graph.find_nodes(op="placeholder"), arguments, strict=True))

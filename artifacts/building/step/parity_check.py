@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from fedbus.artifacts.building.diagnosis import find_origin
 from fedbus.artifacts.building.outputs import Loss
 from fedbus.artifacts.building.step.optimizers import UpdateInputs, apply_update
-from fedbus.artifacts.building.step.trace import Layout
+from fedbus.artifacts.building.step.trace import FlatLayout
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import SelfCheckError
@@ -33,22 +33,22 @@ REDUCED_TOLERANCE = 0.25
 """Largest accepted L2 norm of the difference in the activations of a float16 or int8 backbone, relative to their norm.
 int8 causes 0.01 to 0.05."""
 # Batch sizes of the compared steps.
-_BATCHES = (3, 5, 3)
+_BATCH_SIZES = (3, 5, 3)
 _PERTURBATIONS = (2e-2, 2e-3, 2e-4, 2e-5)
 """Standard deviations of the noise on the parameters. The comparison uses the first one that does not ruin the model.
 The first one raises the loss of a pretrained MobileNet to 1e9, because its batch norms divide by tiny variances."""
 _MOST_GROWTH = 30.0
 """The noise ruins a model if its largest output exceeds this value, and is this many times as large as before."""
-_ROUNDING = 1e-6
+_INPUT_JITTER = 1e-6
 """Relative change of the inputs that shows how much rounding errors change torch's own steps."""
 _ROUNDING_FACTOR = 4.0
 """Largest accepted difference in the parameters, as a multiple of the one that rounding errors cause in torch."""
-_MOST_ROUNDING = 0.05
+_MAX_ROUNDING_ERROR = 0.05
 """Largest accepted relative difference in the parameters, however sensitive the model is."""
 # AdamW divides a gradient by its own magnitude. If a gradient is only rounding error, as for the bias of an attention
 # layer's keys, so is the update. With AdamW, parameters whose gradient is below this fraction of the whole gradient's
 # root mean square are not compared.
-_NOISE = 1e-3
+_NOISE_FLOOR = 1e-3
 
 
 class MaskedGradientError(SelfCheckError):
@@ -81,12 +81,12 @@ class StepAgreement(NamedTuple):
     update: float
 
 
-class Reference:
+class TorchReference:
     """The model, and the trained parameters after some steps.
 
     Attributes:
         parameters: the trained parameters, float32 [n]. Their last values can be running statistics of batch norms.
-        comparable: False for parameters that a comparison should leave out; see `_NOISE`. bool [n].
+        comparable: False for parameters that a comparison should leave out; see `_NOISE_FLOOR`. bool [n].
         layout: names and shapes of the trained parameters.
     """
 
@@ -96,7 +96,7 @@ class Reference:
         named = _plain_tensors(model)
         parameters = {name for name, _ in model.plain_parameters()}
         statistics = tuple(name for name in order if name not in parameters)
-        self.layout = Layout({name: named[name].shape for name in order}, statistics)
+        self.layout = FlatLayout({name: named[name].shape for name in order}, statistics)
         self.parameters = start.clone()
         self.comparable = torch.ones(len(start), dtype=torch.bool)
         self._model, self._loss, self._options, self._start = model, loss, options, start.clone()
@@ -131,7 +131,7 @@ class Reference:
         gradient = torch.cat([part.reshape(-1) for part in gradients])
         count = self.layout.learned
         if self._options.optimizer == "adamw":
-            self.comparable[:count] &= gradient.abs() > _NOISE * gradient.square().mean().sqrt()
+            self.comparable[:count] &= gradient.abs() > _NOISE_FLOOR * gradient.square().mean().sqrt()
         self._steps += 1
         step = torch.tensor(float(self._steps))
         update_inputs = UpdateInputs(self.parameters[:count], self._rate, self._state, step, self._anchor)
@@ -214,7 +214,7 @@ class TorchSteps:
         # LoRA's B is initially zero, which makes the gradient of A zero. So start from perturbed parameters.
         noise = self._generator.standard_normal(len(self.initial), dtype=np.float32)
         self.rate, smoothing = options.learning_rate, options.label_smoothing
-        self._new_reference = partial(Reference, model, order, loss, options)
+        self._new_reference = partial(TorchReference, model, order, loss, options)
         examples = torch.from_numpy(inputs)
         for size in _PERTURBATIONS:
             self.start = self.initial + size * torch.from_numpy(noise)
@@ -227,7 +227,7 @@ class TorchSteps:
         self.labels, self.losses = [], []
         self.path: list[torch.Tensor] = []
         self._steps: list[tuple[torch.Tensor, torch.Tensor]] = []
-        for batch in _BATCHES:
+        for batch in _BATCH_SIZES:
             labels = self._generator.integers(0, classes, (batch, *self.outputs.shape[1:-1]))
             onehot = torch.nn.functional.one_hot(torch.from_numpy(labels), classes).float()
             step = torch.from_numpy(inputs[:batch]), (1 - smoothing) * onehot + smoothing / classes
@@ -251,14 +251,14 @@ class TorchSteps:
         error = np.where(comparable, parameters - self.start.numpy(), 0) - expected
         # Running statistics of batch norms change more than weights, so compare them separately.
         return largest(
-            _relative(float(np.linalg.norm(error[part])), float(np.linalg.norm(expected[part])))
+            _relative_error(float(np.linalg.norm(error[part])), float(np.linalg.norm(expected[part])))
             for part in (slice(learned), slice(learned, None))
         )
 
     @cached_property
     def rounding_error(self) -> float:
         """The `update_error` of torch's own steps after a change of the inputs as small as a rounding error."""
-        return self.update_error(self._repeat(_ROUNDING)[0].parameters.numpy())
+        return self.update_error(self._repeat(_INPUT_JITTER)[0].parameters.numpy())
 
     def along(self, trainer: StepEngine, features: NDArray[np.float32]) -> TorchSteps:
         """Return the same steps, each taken from the parameters that the engine has before it.
@@ -275,7 +275,7 @@ class TorchSteps:
         steps.reference, steps.losses = steps._repeat(0.0)
         return steps
 
-    def _repeat(self, change: float) -> tuple[Reference, list[float]]:
+    def _repeat(self, change: float) -> tuple[TorchReference, list[float]]:
         """Take the steps again after a random relative change of the inputs. Return the result and the losses."""
         repeated, losses = self._new_reference(self.start), []
         for number, (examples, targets) in enumerate(self._steps):
@@ -297,16 +297,16 @@ def check_parity(
     """
     trainer.begin(expected.start.numpy(), expected.rate)
     difference = np.abs(trainer.predict(features) - expected.outputs).max()
-    outputs = _relative(difference, np.abs(expected.outputs).max())
+    outputs = _relative_error(difference, np.abs(expected.outputs).max())
     loss_errors = []
     for labels, loss in zip(expected.labels, expected.losses, strict=True):
         found = trainer.train_step(features[: len(labels)], labels)
-        loss_errors.append(_relative(abs(found - loss), abs(loss)))
+        loss_errors.append(_relative_error(abs(found - loss), abs(loss)))
     update = expected.update_error(trainer.parameters())
     agreement = StepAgreement(outputs, largest(loss_errors), update)
     if not np.isfinite(agreement).all():
         raise MaskedGradientError.explained()
-    close = largest((outputs, agreement.loss)) <= tolerance < update <= _MOST_ROUNDING
+    close = largest((outputs, agreement.loss)) <= tolerance < update <= _MAX_ROUNDING_ERROR
     # The gradients of ReLU6 or max pooling jump, so a rounding error can change them by much more.
     if close and update <= _ROUNDING_FACTOR * expected.rounding_error:
         return agreement
@@ -329,7 +329,7 @@ def largest(values: Iterable[float]) -> float:
     return float(np.max(list(values)))
 
 
-def _relative(difference: float, magnitude: float) -> float:
+def _relative_error(difference: float, magnitude: float) -> float:
     return float(difference / max(float(magnitude), 1e-9))
 
 
@@ -381,7 +381,7 @@ def find_weak_spots(trainer: StepEngine, expected: TorchSteps, inputs: NDArray[n
         "a batch of one example": inputs[:1],
     }
     return [
-        f"training fails with {name}: {_cause(expected, batch)}"
+        f"training fails with {name}: {_describe_cause(expected, batch)}"
         for name, batch in batches.items()
         if not _first_step_is_finite(trainer, expected, trainer.features(batch))
     ]
@@ -393,7 +393,7 @@ def _first_step_is_finite(trainer: StepEngine, expected: TorchSteps, features: N
     return bool(np.isfinite(loss) and np.isfinite(trainer.parameters()).all())
 
 
-def _cause(expected: TorchSteps, inputs: NDArray[np.float32]) -> str:
+def _describe_cause(expected: TorchSteps, inputs: NDArray[np.float32]) -> str:
     # The user's module may raise any exception for such a batch.
     with suppress(Exception):
         try:

@@ -16,15 +16,15 @@ from fedbus.artifacts.manifest import ReducedAs
 
 _Arrays = dict[str, NDArray[Any]]
 
-_BYTE, _MIDDLE = 255, 128
+_MAX_BYTE, _ZERO_POINT = 255, 128
 """The largest byte, and the byte that represents zero between positive and negative activations."""
 _LEAST_RESULTS = {"Gelu": (-0.17, 32), "Relu": (0.0, 0)}
 """Operators whose results are hardly ever negative: their least result, and the byte that represents zero.
 
 Most of their results are near zero, so zero itself has to be a byte. Otherwise, all of them have the same error."""
 _WEIGHT_LEVELS = (64, 80, 96, 116)
-"""Candidates for the level of a column's largest weight. More levels are finer, but `_PAIR` changes more weights."""
-_PAIR = 128
+"""Possible levels of a column's largest weight. More levels are finer, but `_MAX_PAIR_SUM` changes more weights."""
+_MAX_PAIR_SUM = 128
 """Largest sum of two adjacent weights in a column, if they have the same sign.
 
 x86 CPUs without VNNI add the products of two weights and two activations in 16 bits: 128 * 255 just fits.
@@ -34,7 +34,7 @@ _CACHED_VALUES = 1 << 17
 _SMALLEST_SCALE = np.float32(1e-30)
 """It avoids a division by zero for rows and columns of zeros."""
 # Constants that all quantized matrix products of a model share.
-_SHARED: _Arrays = {
+_SHARED_CONSTANTS: _Arrays = {
     "bytes.one": np.array(1, np.float32),
     "bytes.last_axis": np.array([-1], np.int64),
 }
@@ -55,10 +55,10 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
     constants: _Arrays = {tensor.name: numpy_helper.to_array(tensor) for tensor in graph.initializer}
     nodes = list(graph.node)
     if stored == "int8":
-        nodes = _to_int8(nodes, constants)
+        nodes = _convert_to_int8(nodes, constants)
     used = _inputs(nodes)
     constants = {name: value for name, value in constants.items() if name in used}
-    replace_all(graph.node, [*_to_float16(constants), *nodes])
+    replace_all(graph.node, [*_convert_to_float16(constants), *nodes])
     replace_all(graph.initializer, (numpy_helper.from_array(value, name) for name, value in constants.items()))
     onnx.save(model, path)
 
@@ -69,7 +69,7 @@ def _inputs(nodes: list[Any]) -> set[str]:
     return {name for node in (*nodes, *inner) for name in node.input}
 
 
-def _to_float16(constants: _Arrays) -> list[Any]:
+def _convert_to_float16(constants: _Arrays) -> list[Any]:
     """Convert constants with several axes to float16. Return nodes that convert them back under their old names."""
     large = [name for name, value in constants.items() if value.dtype == np.float32 and value.ndim > 1]
     for name in large:
@@ -79,12 +79,12 @@ def _to_float16(constants: _Arrays) -> list[Any]:
     return [make_node("Cast", [f"{name}.float16"], [name], to=TensorProto.FLOAT) for name in large]
 
 
-def _to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
+def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
     """Return the nodes with products by weight matrices in int8. Add the quantized weights to `constants`."""
     matrices = {name: value for name, value in constants.items() if value.dtype == np.float32 and value.ndim == 2}
     transposes = [node for node in nodes if node.op_type == "Transpose" and node.input[0] in matrices]
     matrices |= {node.output[0]: matrices[node.input[0]].T for node in transposes}
-    constants |= _SHARED
+    constants |= _SHARED_CONSTANTS
     makers = {name: node.op_type for node in nodes for name in node.output}
     new_nodes: list[Any] = []
     quantized: set[str] = set()
@@ -123,8 +123,8 @@ def _quantize_block(columns: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDA
         scaled = columns / scale[:, None]
         rounded = np.rint(scaled)
         first, second = rounded[:, : columns.shape[1] // 2 * 2 : 2], rounded[:, 1::2]
-        wrong = np.nonzero((np.abs(first + second) > _PAIR) & (first * second > 0))
-        excess = np.abs(first[wrong] + second[wrong]) - _PAIR
+        wrong = np.nonzero((np.abs(first + second) > _MAX_PAIR_SUM) & (first * second > 0))
+        excess = np.abs(first[wrong] + second[wrong]) - _MAX_PAIR_SUM
         first[wrong] -= np.copysign(np.floor(excess / 2), first[wrong])
         second[wrong] -= np.copysign(np.ceil(excess / 2), second[wrong])
         scaled -= rounded
@@ -140,12 +140,12 @@ def _quantize_rows(source: str, maker: str, constants: _Arrays) -> list[Any]:
     `maker` is the operator that computes the activations.
     """
     size, largest, step, scale, scaled = (f"{source}.{name}" for name in ("size", "largest", "step", "scale", "scaled"))
-    least, zero = _LEAST_RESULTS.get(maker, (None, _MIDDLE))
+    least, zero = _LEAST_RESULTS.get(maker, (None, _ZERO_POINT))
     kind = maker if least is not None else "any"
     smallest = max(-least / zero, _SMALLEST_SCALE) if least else _SMALLEST_SCALE
     constants |= {
         f"bytes.{kind}.zero": np.array(zero, np.uint8),
-        f"bytes.{kind}.step": np.array(1 / (_BYTE - zero), np.float32),
+        f"bytes.{kind}.step": np.array(1 / (_MAX_BYTE - zero), np.float32),
         f"bytes.{kind}.smallest": np.array(smallest, np.float32),
     }
     return [

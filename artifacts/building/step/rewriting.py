@@ -18,21 +18,21 @@ import torch
 from torch.fx import Graph, GraphModule, Node
 from torch.fx.node import map_arg
 
-from fedbus.artifacts.manifest import FOLDED
+from fedbus.artifacts.manifest import FOLDED_PREFIX
 
 aten = torch.ops.aten
-_TO_ONE = {aten.adaptive_avg_pool1d.default: [-1], aten.adaptive_avg_pool2d.default: [-2, -1]}
+_GLOBAL_POOLS = {aten.adaptive_avg_pool1d.default: [-1], aten.adaptive_avg_pool2d.default: [-2, -1]}
 """Pooling operators that are a plain mean if their output size is 1, with the axes of that mean."""
 _CASTS = (aten.to.dtype, aten.to.dtype_layout, aten.to.other)
-_RESIZING = (aten.upsample_bilinear2d.vec, aten.upsample_bicubic2d.vec, aten.upsample_nearest2d.vec)
+_RESIZES = (aten.upsample_bilinear2d.vec, aten.upsample_bicubic2d.vec, aten.upsample_nearest2d.vec)
 # Operators with the sizes of the result as an argument.
-_SIZED = (aten.view.default, aten.reshape.default)
+_RESHAPES = (aten.view.default, aten.reshape.default)
 # Operators that return the values of their input. Dropout is off in these graphs.
-_ALIKE = (aten.dropout.default, aten.contiguous.default, aten.clone.default)
+_IDENTITIES = (aten.dropout.default, aten.contiguous.default, aten.clone.default)
 _VIEWS = (aten.view.default, aten._unsafe_view.default, aten.reshape.default)
 _COPIES = (aten.alias.default, aten.clone.default, aten.detach.default)
 _NORM = aten.native_layer_norm.default
-_ALONG_LAST = (aten.sum.dim_IntList, aten.mean.dim, aten.amax.default)
+_REDUCTIONS = (aten.sum.dim_IntList, aten.mean.dim, aten.amax.default)
 """Reductions. They treat all rows alike if they reduce only the last axis."""
 _SOFTMAX = aten._softmax.default
 _Sources = Mapping[Node, int | None]
@@ -44,11 +44,11 @@ def simplify_graph(graph: GraphModule) -> None:
     """Simplify a graph in place. Its results stay the same except for rounding."""
     _fold_constants(graph)
     for position, node in enumerate(list(graph.graph.nodes)):
-        if node.target in _TO_ONE and set(node.args[1]) == {1}:
+        if node.target in _GLOBAL_POOLS and set(node.args[1]) == {1}:
             # For channels-last tensors, torch implements this pooling with an in-place operator.
-            node.target, node.args = aten.mean.dim, (node.args[0], _TO_ONE[node.target], True)
-        elif node.target in _RESIZING:
-            _resize_by_matmul(graph, node, f"{FOLDED}resizing_{position}")
+            node.target, node.args = aten.mean.dim, (node.args[0], _GLOBAL_POOLS[node.target], True)
+        elif node.target in _RESIZES:
+            _resize_by_matmul(graph, node, f"{FOLDED_PREFIX}resizing_{position}")
         elif node.target is aten.max_pool2d.default:
             _pool_before_relu(node)
         elif node.target in _CASTS and node.meta["val"].dtype == node.args[0].meta["val"].dtype:
@@ -111,9 +111,9 @@ def _fold_constants(graph: GraphModule) -> None:
         if remaining := [user for user in node.users if user not in folded]:
             value = folded[node]
             if isinstance(value, torch.Tensor):
-                graph.register_buffer(f"{FOLDED}{number}", value.clone(memory_format=torch.contiguous_format))
+                graph.register_buffer(f"{FOLDED_PREFIX}{number}", value.clone(memory_format=torch.contiguous_format))
                 with graph.graph.inserting_before(node):
-                    value = graph.graph.get_attr(f"{FOLDED}{number}")
+                    value = graph.graph.get_attr(f"{FOLDED_PREFIX}{number}")
                 value.meta = dict(node.meta)
             for user in remaining:
                 _replace_argument(user, node, value)
@@ -135,7 +135,7 @@ def mutates(node: Node) -> bool:
     return schema is not None and schema.is_mutable
 
 
-class _Selection(NamedTuple):
+class _Position(NamedTuple):
     """A position along an axis. Axes are negative, counted from the end."""
 
     axis: int
@@ -151,7 +151,7 @@ def _prune_positions(graph: Graph) -> None:
 
     Each node's `meta` must contain a fake tensor of its result, as it does in exported graphs.
     """
-    selected: dict[Node, tuple[_Selection, _Sources]] = {}
+    selected: dict[Node, tuple[_Position, _Sources]] = {}
     for node in reversed(graph.nodes):
         needed = {_needed_position(node, user, selected) for user in node.users}
         if len(needed) == 1 and (selection := needed.pop()) and (sources := _sources(node, selection.axis)) is not None:
@@ -162,21 +162,21 @@ def _prune_positions(graph: Graph) -> None:
                 _compute_one(graph, node, *selected[node])
 
 
-def _needed_position(node: Node, user: Any, selected: Mapping[Node, tuple[_Selection, _Sources]]) -> _Selection | None:
+def _needed_position(node: Node, user: Any, selected: Mapping[Node, tuple[_Position, _Sources]]) -> _Position | None:
     """Return the position of a node's result that the dependent node `user` needs, or None if it needs several."""
     if user.target is aten.select.int:
         _, axis, position = user.args
         extents = _extents(node)
         axis = axis % len(extents) - len(extents)
-        return _Selection(axis, position % extents[axis]) if _has_several(extents[axis]) else None
+        return _Position(axis, position % extents[axis]) if _has_several(extents[axis]) else None
     if user in selected:
         (_, position), sources = selected[user]
         if source_axis := sources[node]:
-            return _Selection(source_axis, position)
+            return _Position(source_axis, position)
     return None
 
 
-def _compute_one(graph: Graph, node: Any, selection: _Selection, sources: _Sources) -> None:
+def _compute_one(graph: Graph, node: Any, selection: _Position, sources: _Sources) -> None:
     """Let a node compute only the selected position, from slices of its inputs."""
     position = selection.position
     for source, axis in sources.items():
@@ -184,7 +184,7 @@ def _compute_one(graph: Graph, node: Any, selection: _Selection, sources: _Sourc
             part = graph.call_function(aten.slice.Tensor, (source, axis, position, position + 1))
             part.meta["val"] = source.meta["val"].narrow(axis, position, 1)
             node.replace_input_with(source, part)
-    if node.target in _SIZED:
+    if node.target in _RESHAPES:
         sizes = list(node.args[1])
         sizes[selection.axis] = 1
         node.args = (node.args[0], sizes)
@@ -215,12 +215,12 @@ def _sources(node: Any, axis: int) -> _Sources | None:
         return {inputs[0]: {first: second, second: first}.get(axis, axis)}
     if node.target is aten.permute.default:
         return {inputs[0]: node.args[1][axis] % ndim - ndim}
-    if node.target in (*_SIZED, aten.flatten.using_ints):
+    if node.target in (*_RESHAPES, aten.flatten.using_ints):
         # A reshape keeps the axis if all sizes up to it stay the same.
         before, end = _extents(inputs[0]), ndim + axis + 1
         same = list(map(str, before[:end])) == list(map(str, _extents(node)[:end]))
         return of_first | {inputs[0]: end - 1 - len(before)} if same else None
-    if node.target in _ALIKE or torch.Tag.pointwise in getattr(node.target, "tags", ()):
+    if node.target in _IDENTITIES or torch.Tag.pointwise in getattr(node.target, "tags", ()):
         # An input of size 1 is broadcast along this axis.
         return {
             value: axis if len(_extents(value)) >= -axis and _has_several(_extents(value)[axis]) else None
@@ -278,7 +278,7 @@ def _keep_axes_of_products(graph: Graph) -> None:
             if left and right:
                 product = graph.call_function(aten.matmul.default, (left, right))
                 product.meta["val"] = left.meta["val"] @ right.meta["val"]
-                node.replace_all_uses_with(_view(graph, product, node.meta["val"].shape[1:]))
+                node.replace_all_uses_with(_add_view(graph, product, node.meta["val"].shape[1:]))
 
 
 def _with_axes(graph: Graph, factor: Any) -> Node | None:
@@ -324,7 +324,7 @@ def _treats_rows_alike(node: Any) -> bool:
         return len(node.args[1]) == 1
     if node.target is _SOFTMAX:
         return node.args[1] in (-1, len(shape) - 1)
-    if node.target in _ALONG_LAST:
+    if node.target in _REDUCTIONS:
         return list(node.args[1]) in ([-1], [len(shape) - 1]) and node.args[2:3] == (True,)
     pointwise = isinstance(node.target, torch._ops.OpOverload) and torch.Tag.pointwise in node.target.tags
     input_shapes = [_shape(value) for value in node.all_input_nodes]
@@ -351,13 +351,13 @@ def _compute_on_rows(graph: Graph, region: Sequence[Any]) -> None:
 
     def as_rows(value: Node) -> Node:
         if value not in rows:
-            rows[value] = _view(graph, value, _extents(value)[-1:]) if len(_shape(value)) > 2 else value
+            rows[value] = _add_view(graph, value, _extents(value)[-1:]) if len(_shape(value)) > 2 else value
         return rows[value]
 
     for node in region:
         with graph.inserting_before(node):
             args = map_arg(node.args, as_rows)
-            if node.target in _ALONG_LAST:
+            if node.target in _REDUCTIONS:
                 args = (args[0], [-1], *args[2:])
             elif node.target is _SOFTMAX:
                 args = (args[0], -1, *args[2:])
@@ -368,11 +368,11 @@ def _compute_on_rows(graph: Graph, region: Sequence[Any]) -> None:
     for node in reversed(region):
         if isinstance(node.meta["val"], torch.Tensor) and set(node.users) - members:
             with graph.inserting_before(node):
-                original_shape = _view(graph, rows[node], _extents(node)[1:])
+                original_shape = _add_view(graph, rows[node], _extents(node)[1:])
             node.replace_all_uses_with(original_shape, lambda user: user not in members)
 
 
-def _view(graph: Graph, value: Node, extents: Sequence[int]) -> Node:
+def _add_view(graph: Graph, value: Node, extents: Sequence[int]) -> Node:
     view = graph.call_function(aten.reshape.default, (value, [-1, *extents]))
     view.meta["val"] = value.meta["val"].reshape(-1, *extents)
     return view

@@ -142,11 +142,11 @@ def _pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained
         return passed_on
     width = hidden.meta["val"].shape[2]
     with graph.inserting_before(hidden.next):
-        column = _call(graph, aten.unsqueeze.default, source, -1)
-        packed = _call(graph, aten.cat.default, [hidden, column], -1)
+        column = _add_call(graph, aten.unsqueeze.default, source, -1)
+        packed = _add_call(graph, aten.cat.default, [hidden, column], -1)
         copies = {
-            hidden: _call(graph, aten.slice.Tensor, packed, -1, 0, width),
-            source: _call(graph, aten.select.int, packed, -1, width),
+            hidden: _add_call(graph, aten.slice.Tensor, packed, -1, 0, width),
+            source: _add_call(graph, aten.select.int, packed, -1, width),
         }
     latest = copies[source]
     for node in sorted(frozen - weighted - {source}, key=position.__getitem__):
@@ -170,7 +170,7 @@ def _is_text(source: Node, hidden: Node) -> bool:
     return len(tokens) == 2 and len(activations) == 3 and activations[:2] == tokens
 
 
-def _call(graph: Graph, target: Any, *arguments: Any) -> Node:
+def _add_call(graph: Graph, target: Any, *arguments: Any) -> Node:
     """Add a node and compute its fake result, which later passes over the graph read."""
     node = graph.call_function(target, arguments)
     node.meta["val"] = target(*map_arg(arguments, lambda argument: argument.meta["val"]))

@@ -42,7 +42,7 @@ _EXACT_MASKS = get_decompositions([torch.ops.aten.threshold_backward, torch.ops.
 
 
 @dataclass(frozen=True)
-class Layout:
+class FlatLayout:
     """Layout of the trained tensors in one flat vector.
 
     Attributes:
@@ -88,7 +88,7 @@ def export_graph(model: torch.nn.Module, example: Tensor) -> GraphModule:
     """Export the forward pass as a graph of operators with a dynamic batch size. Parameters keep their names."""
     is_recurrent = any(isinstance(module, torch.nn.RNNBase) for module in model.modules())
     with RecurrentLayersAsLoops() if is_recurrent else nullcontext():
-        graph = export(model.eval(), (example,), dynamic_shapes=({0: _batch()},)).module(check_guards=False)
+        graph = export(model.eval(), (example,), dynamic_shapes=({0: _batch_axis()},)).module(check_guards=False)
     # Refer to a shared parameter or buffer by its first name everywhere.
     first_names = {id(value): name for name, value in (*model.named_parameters(), *model.named_buffers())}
     tensors = (*model.named_parameters(remove_duplicate=False), *model.named_buffers(remove_duplicate=False))
@@ -99,7 +99,7 @@ def export_graph(model: torch.nn.Module, example: Tensor) -> GraphModule:
     return graph
 
 
-class _Step(torch.nn.Module):
+class _StepModule(torch.nn.Module):
     """A traced function that gets its last arguments, the frozen tensors, from buffers of this module."""
 
     def __init__(self, graph: GraphModule, constants: Mapping[str, Tensor]) -> None:
@@ -115,7 +115,7 @@ class _Step(torch.nn.Module):
 
 
 def trace_step(
-    model: GraphModule, layout: Layout, loss: Loss, options: BuildOptions, example: Tensor, targets: Tensor
+    model: GraphModule, layout: FlatLayout, loss: Loss, options: BuildOptions, example: Tensor, targets: Tensor
 ) -> Traced:
     """Trace a training step as a program.
 
@@ -158,8 +158,8 @@ def trace_step(
         graph = _decompose(step, [*inputs, *frozen.values()], batched=2, table=table)
         constants = _lift_constants(graph)
         simplify_shapes(graph)
-        whole = _Step(graph, {**frozen, **constants})
-        batched = {0: _batch()}
+        whole = _StepModule(graph, {**frozen, **constants})
+        batched = {0: _batch_axis()}
         program = export(whole, inputs, dynamic_shapes={"given": (batched, batched, *(None for _ in inputs[2:]))})
     given = [names.FEATURES, names.TARGETS, names.PARAMETERS, names.RATE, *optional]
     returned = [names.LOSS, names.OUTPUTS, names.NEW_PARAMETERS, *([names.NEW_STATE] if rows else [])]
@@ -216,7 +216,7 @@ def _decompose(
 
 
 class _Prediction(torch.nn.Module):
-    def __init__(self, model: GraphModule, layout: Layout) -> None:
+    def __init__(self, model: GraphModule, layout: FlatLayout) -> None:
         super().__init__()
         self.model, self.layout = model, layout
 
@@ -224,9 +224,9 @@ class _Prediction(torch.nn.Module):
         return torch.func.functional_call(self.model, self.layout.tensors(parameters), (features,))
 
 
-def trace_prediction(model: GraphModule, layout: Layout, example: Tensor) -> Traced:
+def trace_prediction(model: GraphModule, layout: FlatLayout, example: Tensor) -> Traced:
     """Trace the forward pass as a program from (features, parameters) to outputs."""
-    shapes = ({0: _batch()}, None)
+    shapes = ({0: _batch_axis()}, None)
     with _without_fused_kernels():
         program = export(_Prediction(model, layout), (example, torch.zeros(layout.count)), dynamic_shapes=shapes)
     constants = {f"model.{name}": name for name in frozen_tensors(model, layout)}
@@ -236,18 +236,19 @@ def trace_prediction(model: GraphModule, layout: Layout, example: Tensor) -> Tra
 def trace_prefix(model: GraphModule, example: Tensor) -> Traced:
     """Trace the frozen backbone as a program from inputs to features."""
     with _without_fused_kernels():
-        program = export(model, (example,), dynamic_shapes=({0: _batch()},))
-    return Traced(program, [names.INPUTS], [names.FEATURES], {name: name for name in frozen_tensors(model, Layout({}))})
+        program = export(model, (example,), dynamic_shapes=({0: _batch_axis()},))
+    constants = {name: name for name in frozen_tensors(model, FlatLayout({}))}
+    return Traced(program, [names.INPUTS], [names.FEATURES], constants)
 
 
-def frozen_tensors(model: GraphModule, layout: Layout) -> dict[str, Tensor]:
+def frozen_tensors(model: GraphModule, layout: FlatLayout) -> dict[str, Tensor]:
     """Return the frozen parameters, buffers and constants that the graph uses, by name."""
     used = [str(node.target) for node in model.graph.find_nodes(op="get_attr")]
     tensors = {name: value for name in dict.fromkeys(used) if isinstance(value := attrgetter(name)(model), Tensor)}
     return {name: value.detach() for name, value in tensors.items() if name not in layout.shapes}
 
 
-def _batch() -> Any:
+def _batch_axis() -> Any:
     return Dim("batch", min=1, max=1 << 16)
 
 

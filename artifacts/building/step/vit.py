@@ -26,7 +26,7 @@ from fedbus.artifacts.building.step.parity_check import REDUCED_TOLERANCE
 from fedbus.artifacts.manifest import VIT_PREFIX
 
 PANEL, BLOCK = 16, 128
-_LARGEST, _ZERO = 63, 64
+_MAX_WEIGHT, _ZERO_POINT = 63, 64
 _WEIGHT_LENGTH, _ACTIVATION_LENGTH = 156, 200
 """Largest Euclidean lengths of the 64 factors in a 16-bit sum, before rounding. See ``kernels/products.ts``."""
 _MATRICES = {
@@ -113,8 +113,8 @@ def _rounded(rows: Tensor, largest: int, length: int) -> tuple[Tensor, Tensor]:
 
 def to_panels(matrix: Tensor) -> Tensor:
     """Return a float32 matrix [outputs, inputs] as the file stores it."""
-    integers, scales = _rounded(matrix.unflatten(0, (-1, PANEL)), _LARGEST, _WEIGHT_LENGTH)
-    groups = (integers + _ZERO).to(torch.uint8).unflatten(-1, (-1, 4)).permute(0, 2, 3, 1, 4)
+    integers, scales = _rounded(matrix.unflatten(0, (-1, PANEL)), _MAX_WEIGHT, _WEIGHT_LENGTH)
+    groups = (integers + _ZERO_POINT).to(torch.uint8).unflatten(-1, (-1, 4)).permute(0, 2, 3, 1, 4)
     return torch.cat([groups.flatten(2), scales[..., 0].transpose(1, 2).contiguous().view(torch.uint8)], 2)
 
 
@@ -122,7 +122,7 @@ def from_panels(panels: Tensor) -> tuple[Tensor, Tensor]:
     """Return the integers [outputs, blocks, 128] and scales [outputs, blocks, 1] of a stored matrix."""
     groups = panels[..., : PANEL * BLOCK].unflatten(2, (-1, PANEL, 4)).permute(0, 3, 1, 2, 4)
     scales = panels[..., PANEL * BLOCK :].contiguous().view(torch.float32).transpose(1, 2)
-    return groups.flatten(3).flatten(0, 1).float() - _ZERO, scales.flatten(0, 1)[..., None]
+    return groups.flatten(3).flatten(0, 1).float() - _ZERO_POINT, scales.flatten(0, 1)[..., None]
 
 
 def features_of(tensors: Mapping[str, Tensor], config: Mapping[str, Any], inputs: Tensor) -> Tensor:

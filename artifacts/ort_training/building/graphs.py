@@ -142,7 +142,7 @@ def write_training_graphs(
     tensors = {tensor.name: tensor for tensor in forward.graph.initializer}
     _add_loss(forward.graph, label_smoothing)
     forward = onnx.shape_inference.infer_shapes(forward)
-    _parameters_to_inputs(forward.graph, trainable | frozen)
+    _move_parameters_to_inputs(forward.graph, trainable | frozen)
     training_model, part = _training_model(forward, trainable), "suffix_" if suffix else ""
     for role, graph in (("training_model", training_model), ("eval_model", forward)):
         graph.ir_version = min(graph.ir_version, IR_VERSION)
@@ -172,7 +172,7 @@ def _add_loss(graph: Any, smoothing: float) -> None:
     graph.output.insert(0, helper.make_tensor_value_info(LOSS, TensorProto.FLOAT, []))
 
 
-def _parameters_to_inputs(graph: Any, names: Set[str]) -> None:
+def _move_parameters_to_inputs(graph: Any, names: Set[str]) -> None:
     """Turn parameters into graph inputs. The training API feeds them from the checkpoint."""
     moved = [tensor for tensor in graph.initializer if tensor.name in names]
     graph.input.extend(helper.make_tensor_value_info(tensor.name, tensor.data_type, tensor.dims) for tensor in moved)

@@ -23,7 +23,7 @@ GRADIENT_TOLERANCE = LOGIT_TOLERANCE = 1e-4
 # rounding error of the parameters negligible.
 _PROBE_RATE = 1024.0
 # Number of random examples in this step.
-_BATCH = 3
+_BATCH_SIZE = 3
 
 
 def check_training_files(
@@ -59,8 +59,8 @@ def check_artifacts(
         raise SelfCheckError("the training session stores its parameters in another order than the manifest")
     spec = trainer.manifest.model
     generator = np.random.default_rng(options.seed)
-    pixels = generator.standard_normal((_BATCH, *spec.input_shape), dtype=np.float32)
-    labels = generator.integers(0, len(spec.classes), _BATCH)
+    pixels = generator.standard_normal((_BATCH_SIZE, *spec.input_shape), dtype=np.float32)
+    labels = generator.integers(0, len(spec.classes), _BATCH_SIZE)
     _load(trainer.manifest, named, initial)
     with torch.no_grad():
         expected = model(torch.from_numpy(pixels[:2])).numpy()

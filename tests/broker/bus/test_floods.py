@@ -16,10 +16,10 @@ from fedbus.bus.broker.topology import DLQ_STREAM, MAX_DEAD_LETTER_BYTES, MAX_DE
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.subjects import EVENTS, flood_subject, sender_of
 from fedbus.bus.stream.dead_letter_index import count_open
-from fedbus.bus.stream.dead_letters import COUNT, MAX_BODY, MAX_SEPARATE, REASON, SEQUENCE, SUBJECT
+from fedbus.bus.stream.dead_letters import COUNT, MAX_BODY_BYTES, MAX_OWN_SUBJECTS, REASON, SEQUENCE, SUBJECT
 
 REST = 20
-FLOOD = MAX_SEPARATE + REST + NEWEST_DEAD_LETTERS
+FLOOD = MAX_OWN_SUBJECTS + REST + NEWEST_DEAD_LETTERS
 
 
 async def read_all(bus: Bus) -> int:
@@ -35,7 +35,10 @@ async def test_of_a_flood_the_first_and_the_newest_are_kept_and_the_others_count
     ):
         js = one.connection.js
         await asyncio.gather(
-            *(js.publish(f"ev.shop.round.started.{n}", b"{" * MAX_BODY + b"x", timeout=30) for n in range(1, FLOOD + 1))
+            *(
+                js.publish(f"ev.shop.round.started.{n}", b"{" * MAX_BODY_BYTES + b"x", timeout=30)
+                for n in range(1, FLOOD + 1)
+            )
         )
         honest = await js.publish("ev.shop.task.assigned.1.u0", b"not yet known")
         await one.publish(RoundStarted(run="quiet", round=1))
@@ -47,11 +50,11 @@ async def test_of_a_flood_the_first_and_the_newest_are_kept_and_the_others_count
         dead_letters = await one.dead_letters()
         flood = [dead_letter for dead_letter in dead_letters if sender_of(dead_letter.subject) == "round-started"]
         assert [dead_letter.sequence for dead_letter in flood] == [
-            *range(1, MAX_SEPARATE + 1),
+            *range(1, MAX_OWN_SUBJECTS + 1),
             *range(FLOOD - NEWEST_DEAD_LETTERS + 1, FLOOD + 1),
         ]
         assert [dead_letter.unkept for dead_letter in flood if dead_letter.unkept] == [REST]
-        assert {len(dead_letter.body) for dead_letter in flood} == {MAX_BODY}
+        assert {len(dead_letter.body) for dead_letter in flood} == {MAX_BODY_BYTES}
         assert [dead_letter.sequence for dead_letter in dead_letters if dead_letter not in flood] == [honest.seq]
         subjects = (await stream_state(one.connection, DLQ_STREAM, ">")).subjects
         assert await count_open(one.connection, subjects) == len(dead_letters)
@@ -123,11 +126,11 @@ async def test_a_letter_that_claims_a_sequence_to_come_silences_no_later_one(tmp
         js = bus.connection.js
         false = {SEQUENCE: str(10**17), COUNT: str(10**17), SUBJECT: "ev.shop.round.started.1"}
         await js.publish(flood_subject("round-started"), b"false", headers=false)
-        for n in range(1, MAX_SEPARATE + 3):
+        for n in range(1, MAX_OWN_SUBJECTS + 3):
             await js.publish(f"ev.shop.round.started.{n}", b"{")
         for _ in range(2):
             assert await read_all(bus) == 0
         dead_letters = [dead_letter for dead_letter in await bus.dead_letters() if dead_letter.body != b"false"]
-        assert sorted(dead_letter.sequence for dead_letter in dead_letters) == list(range(1, MAX_SEPARATE + 3))
+        assert sorted(dead_letter.sequence for dead_letter in dead_letters) == list(range(1, MAX_OWN_SUBJECTS + 3))
         assert not any(dead_letter.unkept for dead_letter in dead_letters)
-        assert sum((await stream_state(bus.connection, DLQ_STREAM, ">")).subjects.values()) == MAX_SEPARATE + 3
+        assert sum((await stream_state(bus.connection, DLQ_STREAM, ">")).subjects.values()) == MAX_OWN_SUBJECTS + 3

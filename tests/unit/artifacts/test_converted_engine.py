@@ -15,7 +15,7 @@ from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.ort_training.converted import ConvertedEngine, with_standard_gradients
+from fedbus.artifacts.ort_training.converted import ConvertedEngine, replace_training_operators
 from tests.unit.artifacts.conftest import ADAMW, Built
 
 RATE = 0.05
@@ -94,4 +94,4 @@ def test_a_convolution_with_overlapping_windows_is_rejected(build: Callable[...,
     (strides,) = [attribute for attribute in gradient.attribute if attribute.name == "strides"]
     strides.ints[:] = [1, 1]
     with pytest.raises(EngineError, match="does not split images into patches"):
-        with_standard_gradients(model)
+        replace_training_operators(model)

@@ -12,7 +12,7 @@ from PIL import Image
 from benchmarks.scenario import photos
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
-from fedbus.artifacts.sources.mobilenet import SIDE, MobileNetV3, load_mobilenet, load_weights
+from fedbus.artifacts.sources.mobilenet import IMAGE_SIDE, MobileNetV3, load_mobilenet, load_weights
 from tests.hub import hub_model
 
 IMAGENET_CLASSES = {
@@ -32,9 +32,12 @@ def test_the_pretrained_head_recognises_things_of_imagenet() -> None:
     with hub_model(FEW_PHOTOS_MODEL):
         model, spec = MobileNetV3(load_weights()).eval(), load_mobilenet(["a", "b"]).describe(1).model_dump()
     for name, expected in IMAGENET_CLASSES.items():
-        thing, photo = Image.open(THINGS / f"{name}.png").convert("RGBA"), Image.new("RGB", (SIDE, SIDE), "white")
-        thing.thumbnail((SIDE, SIDE))
-        photo.paste(thing, ((SIDE - thing.width) // 2, (SIDE - thing.height) // 2), thing)
+        thing, photo = (
+            Image.open(THINGS / f"{name}.png").convert("RGBA"),
+            Image.new("RGB", (IMAGE_SIDE, IMAGE_SIDE), "white"),
+        )
+        thing.thumbnail((IMAGE_SIDE, IMAGE_SIDE))
+        photo.paste(thing, ((IMAGE_SIDE - thing.width) // 2, (IMAGE_SIDE - thing.height) // 2), thing)
         pixels = (np.asarray(photo) / 255 - spec["mean"]) / spec["std"]
         assert model(torch.tensor(pixels).float().permute(2, 0, 1)[None]).argmax() == expected, name
 

@@ -8,14 +8,14 @@ import pytest
 from transformers import ViTConfig, ViTImageProcessor
 
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, POOL, RARE_CLASSES, base_indices
+from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, IMAGE_POOL, SCARCE_CLASSES, base_indices
 from fedbus.artifacts.default_task import HELD_OUT as PARTS
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
-from fedbus.artifacts.sources.hub import card_licence
+from fedbus.artifacts.sources.hub import fetch_licence
 from fedbus.artifacts.sources.image_classifier import BaseModel, load_base, replace_head
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import HELD_OUT, USERS
@@ -111,8 +111,8 @@ def test_the_base_training_uses_fifteen_images_of_each_rare_class() -> None:
     labels = np.random.default_rng(0).integers(0, 10, 60_000)
     chosen = labels[base_indices(labels)]
     counts = np.bincount(chosen, minlength=10)
-    assert all(counts[label] == 15 for label in RARE_CLASSES)
-    assert all(counts[label] > 1_000 for label in set(range(10)) - set(RARE_CLASSES))
+    assert all(counts[label] == 15 for label in SCARCE_CLASSES)
+    assert all(counts[label] > 1_000 for label in set(range(10)) - set(SCARCE_CLASSES))
 
 
 @needs_ort_training
@@ -133,7 +133,7 @@ def test_the_demo_is_evaluated_on_other_images_than_those_to_train_and_to_choose
     ids = {folder: [image.id for image in load_dataset(folder).manifest.images] for folder in (USERS, HELD_OUT)}
     assert ids[HELD_OUT] == [f"test-{index:05d}" for index in range(10_000)[PARTS["B"]]]
     assert not set(range(10_000)[PARTS["A"]]) & set(range(10_000)[PARTS["B"]])
-    trained = {f"train-{index:05d}" for part in POOL for index in part}
+    trained = {f"train-{index:05d}" for part in IMAGE_POOL for index in part}
     assert not trained & set(ids[USERS])
 
 
@@ -168,4 +168,4 @@ def test_an_image_classifier_keeps_its_head_only_for_its_own_classes(tmp_path: P
 )
 def test_the_licence_of_a_card_is_read_as_yaml(tmp_path: Path, front: str, licence: str) -> None:
     (tmp_path / "README.md").write_text(f"---\n{front}\n---\n# Tiny\n")
-    assert card_licence(str(tmp_path)) == licence
+    assert fetch_licence(str(tmp_path)) == licence

@@ -13,7 +13,7 @@ from torch import Tensor, nn
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.building.diagnosis import find_origin
 from fedbus.artifacts.building.outputs import cross_entropy
-from fedbus.artifacts.building.step.parity_check import Reference, largest
+from fedbus.artifacts.building.step.parity_check import TorchReference, largest
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import STEP
@@ -38,7 +38,7 @@ def take_step(function: Callable[[Tensor], Tensor], rate: float = 0.1) -> None:
     model = TrainableModel(Between(function), parse_mode("full"), seed=0).eval()
     named = dict(model.plain_parameters())
     start = torch.cat([value.detach().reshape(-1) for value in named.values()])
-    reference = Reference(model, list(named), cross_entropy, BuildOptions("full", learning_rate=rate), start)
+    reference = TorchReference(model, list(named), cross_entropy, BuildOptions("full", learning_rate=rate), start)
     inputs = torch.randn(3, 3)
     reference.outputs(inputs)
     for _ in range(3):

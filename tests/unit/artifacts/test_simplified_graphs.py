@@ -10,7 +10,7 @@ from torch import Tensor, nn
 from torch.fx import GraphModule
 
 from fedbus.artifacts.building.outputs import cross_entropy
-from fedbus.artifacts.building.step.trace import Layout, export_graph, trace_step
+from fedbus.artifacts.building.step.trace import FlatLayout, export_graph, trace_step
 from fedbus.artifacts.options import BuildOptions
 
 TOKENS, WIDTH, HEADS = 5, 8, 2
@@ -78,7 +78,7 @@ def test_layers_that_treat_tokens_alike_compute_on_one_matrix_of_rows() -> None:
     torch.manual_seed(3)
     model = nn.Sequential(nn.Linear(WIDTH, WIDTH), nn.GELU(), nn.LayerNorm(WIDTH), nn.Linear(WIDTH, 3), nn.Tanh())
     graph = export_graph(model, torch.randn(3, TOKENS, WIDTH))
-    layout = Layout({name: parameter.shape for name, parameter in model.named_parameters()})
+    layout = FlatLayout({name: parameter.shape for name, parameter in model.named_parameters()})
     features, targets = torch.randn(3, TOKENS, WIDTH), torch.rand(3, TOKENS, 3)
     program = trace_step(graph, layout, cross_entropy, BuildOptions("full"), features, targets).program
     reshapes = program.graph.find_nodes(op="call_function", target=torch.ops.aten.reshape.default)

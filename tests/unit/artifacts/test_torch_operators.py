@@ -13,7 +13,7 @@ import torch
 from onnx import numpy_helper
 from onnx.backend.test.case.node import collect_testcases
 
-from fedbus.artifacts.torch_engine.graph import Graph, OperatorUnknownError, Weights
+from fedbus.artifacts.torch_engine.graph import DeviceWeights, Graph, OperatorUnknownError
 from fedbus.artifacts.torch_engine.operators import OPERATORS, PLAIN_INPUTS
 from tests.unit.artifacts.test_torch_engine import CPU, META, LikeAGpu
 
@@ -24,7 +24,7 @@ NEVER_EXPORTED = re.compile("pool_2d_pads|opset13|range_int32")
 
 def results(graph: onnx.GraphProto, inputs: dict[str, Any], device: torch.device) -> list[torch.Tensor]:
     """Return the results for two users who both have these inputs."""
-    run = Graph(graph, [value.name for value in graph.output], Weights(device, ""))
+    run = Graph(graph, [value.name for value in graph.output], DeviceWeights(device, ""))
     return torch.func.vmap(run)({name: torch.tensor(np.stack([x, x])).to(device) for name, x in inputs.items()})
 
 

@@ -126,12 +126,12 @@ import pathlib, signal
 from fedbus.data.formats import arrays, child_process
 signal.signal(signal.SIGINT, signal.default_int_handler)
 child_process.CPU_S = 100
-exchange = child_process._Child._exchange
+exchange = child_process._ReaderProcess._exchange
 def announcing(*arguments):
     answer = exchange(*arguments)
     print(answer[0], flush=True)
     return answer
-child_process._Child._exchange = announcing
+child_process._ReaderProcess._exchange = announcing
 arrays.read_arrays(pathlib.Path("a.pkl"))
 """
     command = [sys.executable, written(tmp_path / "script.py", program.encode())]

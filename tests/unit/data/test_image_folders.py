@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedbus.data.errors import PreparationError, QuestionError
-from fedbus.data.preparing.class_folders import Folders, Roles, find_layout
+from fedbus.data.preparing.class_folders import Folders, Roles, find_folder_layout
 
 CLASSES = ("bag", "coat", "COVID", "Normal", "ankle boot", "0", "7", "n01443537", "with_mask", "n02085620-Chihuahua")
 USERS = ("patient{}", "client_{}", "site {}", "p{:03}", "{:05}-{:05}")
@@ -23,7 +23,9 @@ def folders(text: str, images: int = 30) -> dict[Folders, int]:
 
 
 def roles(text: str, **options: int) -> dict[str, tuple[str | None, str | None]]:
-    return {"/".join(folder): tuple(found) for folder, found in find_layout(folders(text), **options).roles.items()}
+    return {
+        "/".join(folder): tuple(found) for folder, found in find_folder_layout(folders(text), **options).roles.items()
+    }
 
 
 @st.composite
@@ -55,7 +57,7 @@ def test_classes_and_users_are_the_folders_that_a_person_would_name(
     layout: tuple[dict[Folders, int], dict[Folders, Roles]],
 ) -> None:
     images, expected = layout
-    assert find_layout(images).roles == expected
+    assert find_folder_layout(images).roles == expected
 
 
 @pytest.mark.parametrize(
@@ -73,7 +75,7 @@ def test_the_question_for_unclear_classes_names_the_folders_and_the_choices(
     text: str, choices: tuple[str, ...], named: tuple[str, ...]
 ) -> None:
     with pytest.raises(QuestionError) as caught:
-        find_layout(folders(text))
+        find_folder_layout(folders(text))
     assert (caught.value.option, caught.value.choices) == ("classes-from", choices)
     assert all(f"({names})" in caught.value.message for names in named)
     assert f"--classes-from {choices[0]}" in caught.value.hint
@@ -113,26 +115,29 @@ def test_particular_layouts(text: str, expected: dict[str, tuple[str | None, str
 
 
 def test_a_note_names_the_chosen_folders_and_the_option_that_changes_them() -> None:
-    note = find_layout(folders("coat/patient1 coat/patient2 bag/patient1")).note
+    note = find_folder_layout(folders("coat/patient1 coat/patient2 bag/patient1")).note
     assert note == (
         "the classes are the folders on level 1 (bag, coat); "
         "the users are the 2 folders on level 2 (patient1, patient2); "
         "--classes-from LEVEL chooses another level for the classes"
     )
-    assert find_layout(folders("train/coat train/bag test/coat")).note == ""
+    assert find_folder_layout(folders("train/coat train/bag test/coat")).note == ""
 
 
 @pytest.mark.parametrize("level", [0, 2])
 def test_a_level_without_folders_is_rejected(level: int) -> None:
     with pytest.raises(PreparationError, match="the deepest ones are on level 1"):
-        find_layout(folders("cat dog"), classes_from=level)
+        find_folder_layout(folders("cat dog"), classes_from=level)
 
 
 def test_folders_of_the_same_name_are_one_class_unless_levels_are_joined() -> None:
     images = folders("Greek/character01 Greek/character02 Latin/character01")
-    assert "are one class; --classes-from 1+2 makes 3 classes of these 2" in find_layout(images, classes_from=2).note
-    joined = find_layout(images, classes_from="1+2")
+    assert (
+        "are one class; --classes-from 1+2 makes 3 classes of these 2"
+        in find_folder_layout(images, classes_from=2).note
+    )
+    joined = find_folder_layout(images, classes_from="1+2")
     assert joined.roles == {folder: Roles("/".join(folder)) for folder in images}
     assert "one class" not in joined.note
     with pytest.raises(PreparationError, match="is not a level"):
-        find_layout(images, classes_from="1+")
+        find_folder_layout(images, classes_from="1+")

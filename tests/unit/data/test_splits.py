@@ -201,13 +201,13 @@ def test_both_parts_have_every_class_with_several_examples(share):
 
 
 @pytest.mark.parametrize("counts", [(50, 50), (97, 1, 2), (91, 3, 3, 3)])
-def test_a_split_stays_random_if_it_lacks_no_class_or_only_rare_ones(counts):
+def test_a_split_stays_random_if_it_lacks_no_class_or_only_small_ones(counts):
     labels = [str(label) for label, count in enumerate(counts) for _ in range(count)]
     order = np.random.default_rng(0).permutation(100).tolist()
     assert Splitter(0.1).indices([None] * 100, labels) == (order[10:], order[:10])
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_rare_classes_are_held_out_in_proportion(seed):
+def test_small_classes_are_held_out_in_proportion(seed):
     _, held_out, _ = split([(None, "fine", 2375), (None, "fraud", 50), (None, "theft", 75)], seed=seed)
     assert Counter(label for _, label in held_out) == {"fine": 475, "fraud": 10, "theft": 15}

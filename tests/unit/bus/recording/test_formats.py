@@ -17,8 +17,9 @@ from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.recording import lines as formats
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.recording.lines import FORMAT, upgrade_event
-from fedbus.bus.schemas.payload import Payload, new_role, payloads, temporary_declarations
+from fedbus.bus.schemas.payload import Payload, new_role, payloads
 from tests.conftest import SMALL_RUN
+from tests.unit.bus.declarations import temporary_declarations
 
 
 def rewritten(folder: Path, change: Callable[[list[dict[str, Any]]], None]) -> Path:
@@ -77,7 +78,7 @@ def test_another_format_is_refused_with_what_to_do(tmp_path: Path, version: obje
 
 
 def test_a_format_that_is_too_old_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(formats, "OLDEST", 2)
+    monkeypatch.setattr(formats, "OLDEST_FORMAT", 2)
     with pytest.raises(MalformedRecordingError, match="older than this version"):
         load_recording(SMALL_RUN)
 
@@ -99,4 +100,4 @@ def test_upgrades_are_applied_one_after_the_other(monkeypatch: pytest.MonkeyPatc
 
 
 def test_upgrades_exist_only_for_readable_formats() -> None:
-    assert {step for payload in payloads() for step in payload.UPGRADES} <= set(range(formats.OLDEST, FORMAT))
+    assert {step for payload in payloads() for step in payload.UPGRADES} <= set(range(formats.OLDEST_FORMAT, FORMAT))

@@ -34,7 +34,7 @@ def read(folder: Path, *content: bytes) -> list[bytes]:
 
 @pytest.fixture
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lines, "PLAIN_LINE", LIMIT)
+    monkeypatch.setattr(lines, "PLAIN_LINE_BYTES", LIMIT)
 
 
 @pytest.mark.usefixtures("small")
@@ -54,7 +54,9 @@ def test_the_line_of_an_object_can_be_as_long_as_its_size_requires(tmp_path: Pat
 
 
 @pytest.mark.usefixtures("small")
-@pytest.mark.parametrize(("name", "over"), [("MAX_LINE", 0), ("MAX_LINE", 1), ("MAX_TOTAL", 0), ("MAX_TOTAL", 1)])
+@pytest.mark.parametrize(
+    ("name", "over"), [("MAX_LINE_BYTES", 0), ("MAX_LINE_BYTES", 1), ("MAX_TOTAL_BYTES", 0), ("MAX_TOTAL_BYTES", 1)]
+)
 def test_lines_and_files_have_a_maximum_size(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, over: int
 ) -> None:

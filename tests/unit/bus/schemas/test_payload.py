@@ -21,11 +21,11 @@ from fedbus.bus.schemas.payload import (
     new_role,
     payloads,
     references,
-    temporary_declarations,
 )
 from fedbus.bus.schemas.subjects import address, filter_of
 from fedbus.bus.schemas.values import Name, Ref
 from tests.builders import config, run_started
+from tests.unit.bus.declarations import temporary_declarations
 
 
 @pytest.fixture(autouse=True)
