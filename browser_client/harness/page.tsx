@@ -4,15 +4,15 @@
  */
 import { render } from 'preact';
 import '../src/dashboard/style.css';
-import type { ClientView } from '../src/gateway/client';
 import { App } from '../src/dashboard/app';
 import { ModelContext } from '../src/dashboard/context';
 import { type GatewayLink, Model } from '../src/dashboard/model';
 import { TaskPanel } from '../src/dashboard/pages/train';
-import { deviceResults } from '../src/objects/results';
+import type { ClientView } from '../src/gateway/client';
+import { deviceFeatures } from '../src/objects/feature_cache';
 import { pageDemands } from '../src/tab/demands';
-import { type Target, toImages } from '../src/training/image_files';
 import type { Participation } from '../src/tab/participation';
+import { type Target, toImages } from '../src/training/image_files';
 import type { HarnessCommand } from './worker';
 
 declare global {
@@ -74,7 +74,7 @@ window.squared = async (address, target) => {
 };
 
 window.keep = async (put, get, quota) => {
-  const results = await deviceResults(async () => (quota === undefined ? {} : { quota }));
+  const results = await deviceFeatures(async () => (quota === undefined ? {} : { quota }));
   await results.put(Object.entries(put).map(([name, values]) => ({ name, values: Float32Array.from(values) })));
   return (await results.get(get)).map((values) => values && [...values]);
 };

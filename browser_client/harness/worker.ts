@@ -1,7 +1,7 @@
 /**
  * Runs the client's modules for browser tests: whole tasks with a record of their batches, or repeated single steps.
  */
-import { deviceResults } from '../src/objects/results';
+import { deviceFeatures } from '../src/objects/feature_cache';
 import { ObjectStore, sha256Hex } from '../src/objects/store';
 import { parseJson } from '../src/schemas/checks';
 import { type Ref, type Task, TaskSpec } from '../src/schemas/generated/protocol';
@@ -120,7 +120,7 @@ async function run({ tasks, threads, engine: wanted, cycles, placement, ...more 
     }
     engine.batches = [];
     engine.processed = 0;
-    const layers = more.reuse && name !== null ? new FrozenLayers(engine, name, deviceResults()) : null;
+    const layers = more.reuse && name !== null ? new FrozenLayers(engine, name, deviceFeatures()) : null;
     const { delta, metrics } = await runTask({ task, spec, shard, base, layers }, kind, engine, () => undefined);
     const { batches, processed } = engine;
     results.push({ delta: [...delta], metrics, batches, processed, buffers: buffers() });

@@ -38,7 +38,7 @@ MAX_LOSS = LARGEST_LOSS
 _SATURATED_LOSS = 25.0
 """Loss of an example from which the AUC ranks log-odds, which take longer. Probabilities round to 1 at log-odds of 37.
 Such a tie changes an AUC only if one of its examples is in another class, and then has a loss of that size."""
-_LOWEST = -2.0 * float(np.finfo(np.float32).max)
+_LOWEST_LOGIT = -2.0 * float(np.finfo(np.float32).max)
 """Replaces NaN and infinite logits. It is lower than every finite float32."""
 Indices = NDArray[np.int64]
 
@@ -313,7 +313,7 @@ def _softmax(
 ) -> tuple[Indices, NDArray[np.float64], NDArray[np.float64]]:
     """Return each example's predicted class [n], its cross-entropy [n], and its probabilities [n, classes]."""
     values, rows = logits.astype(np.float64), np.arange(len(labels))
-    values[~np.isfinite(logits)] = _LOWEST
+    values[~np.isfinite(logits)] = _LOWEST_LOGIT
     predicted = values.argmax(axis=1)
     values -= values[rows, predicted][:, None]
     own = values[rows, labels]
@@ -324,7 +324,7 @@ def _softmax(
 
 def _log_odds(logits: NDArray[np.float32]) -> NDArray[np.float64]:
     """Return log(p / (1 - p)) of each probability p [n, classes]. It keeps their order where they round to 0 or 1."""
-    values = np.where(np.isfinite(logits), logits.astype(np.float64), _LOWEST)
+    values = np.where(np.isfinite(logits), logits.astype(np.float64), _LOWEST_LOGIT)
     others = np.full_like(values, -np.inf)
     others[:, 1:] = np.logaddexp.accumulate(values[:, :-1], axis=1)
     others[:, :-1] = np.logaddexp(others[:, :-1], np.logaddexp.accumulate(values[:, :0:-1], axis=1)[:, ::-1])

@@ -128,7 +128,7 @@ class ModelFigures(Frozen):
         return {key: getattr(self, key) for key in ModelFigures.model_fields} | {ACCURACY.key: self.value}
 
     def side_measures(self) -> dict[Measure, float]:
-        """Return the known measures that are no criteria, such as the mean error. Texts show them before the loss."""
+        """Return the known measures that are not criteria, such as the mean error. Texts show them before the loss."""
         values = {each: getattr(self, key) for key, each in MEASURES.items() if not each.is_criterion}
         return {each: value for each, value in values.items() if value is not None}
 

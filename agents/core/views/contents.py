@@ -21,9 +21,9 @@ class RunContents(TaskTraits):
         labels: the server has the labels of the users' examples.
         held_out: the server has held-out examples.
         predictions: clients predict their examples before they train. A simulation can skip that.
-        user_figures: each update tells its predictions, losses, counts and times. A masked update does not.
-        budget: rounds spend a privacy budget, and tell noisy means over their users.
-        helpers: the names of the helpers, whose answers each round needs.
+        user_figures: each update reports its predictions, losses, counts and times. A masked update does not.
+        budget: rounds spend a privacy budget, and report noisy means over their users.
+        helpers: the names of the helpers that must answer in each round.
         backdoor: evaluations measure the backdoor of an attack.
     """
 

@@ -38,7 +38,7 @@ from fedbus.bus.schemas.envelope import Stored
 
 TaskState = Literal["assigned", "working", "submitted", "accepted", "rejected", "stale"]
 Phase = Literal["asked", "open", "closed", "failed", "published", "evaluated"]
-_COUNTING: tuple[TaskState, ...] = ("submitted", "accepted")
+_COUNTING_STATES: tuple[TaskState, ...] = ("submitted", "accepted")
 """The states of a task whose update counts."""
 SHORTEST_PAUSE_S = 60.0
 """Seconds without work on a round from which they count as a pause. Shorter ones are transfers and other overhead."""
@@ -91,7 +91,7 @@ class TaskView:
     @property
     def counts(self) -> bool:
         """Whether the update is part of the round's model, as far as is known now."""
-        return self.state in _COUNTING
+        return self.state in _COUNTING_STATES
 
 
 @dataclass
@@ -179,7 +179,7 @@ class RoundView:
         if not self.tasks and self.rules.closed is not None:
             # Simulations with the user's own data have no events about single users.
             return self.rules.closed.accepted
-        return sum(self.counts[state] for state in _COUNTING)
+        return sum(self.counts[state] for state in _COUNTING_STATES)
 
     @property
     def awaited_helpers(self) -> tuple[str, ...]:
@@ -354,7 +354,7 @@ class RoundView:
 
     def _move(self, task: TaskView, state: TaskState) -> None:
         """Change the state of a task, and the sums that depend on it."""
-        change = (state in _COUNTING) - task.counts
+        change = (state in _COUNTING_STATES) - task.counts
         self.mismatched_images += change * task.mismatched_images
         self.trained_images += change * task.trained_images
         if task.compared_images:

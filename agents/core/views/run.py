@@ -36,7 +36,7 @@ from fedbus.agents.core.views.status import RunPhase
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
-LATEST = 6
+LATEST_UPDATES = 6
 """Number of latest updates that a view keeps for display."""
 
 
@@ -108,7 +108,7 @@ class RunView(RunPhase):
     base_evaluation: ModelEvaluated | None = None
     rounds: dict[int, RoundView] = field(default_factory=dict)
     clients: dict[str, ClientView] = field(default_factory=dict)
-    latest: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=LATEST))
+    latest: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=LATEST_UPDATES))
     helper_keys: dict[str, str] = field(default_factory=dict)
     cost: RunCost = field(default_factory=RunCost)
     by_class: dict[int, ClassResults] = field(default_factory=dict)
@@ -137,7 +137,7 @@ class RunView(RunPhase):
 
     @property
     def unlabelled_users(self) -> int:
-        """The number of users for whose labels the run waits."""
+        """The number of users that still need labels."""
         return self.users - len(self.labelled) if self.has.labels else 0
 
     @property
@@ -290,7 +290,9 @@ class RunView(RunPhase):
             case RoundClosed():
                 # In asynchronous runs, late updates move to the next round.
                 shown = [(number, user) for number, user in self.latest if user in self.rounds[number].tasks]
-                self.latest = deque((at for at in shown if self.rounds[at[0]].tasks[at[1]].sequence), maxlen=LATEST)
+                self.latest = deque(
+                    (at for at in shown if self.rounds[at[0]].tasks[at[1]].sequence), maxlen=LATEST_UPDATES
+                )
             case ModelPublished() | RoundFailed():
                 after = self.rounds.get(data.round + 1)
                 if after is not None and after.started_at is not None and after.planned_at is None:

@@ -49,7 +49,7 @@ from fedbus.data.tables.schema import Scaling, TableSchema, schema_file
 from fedbus.data.wording import markdown_text
 
 INFERENCE, PARAMETERS = "inference.onnx", "parameters.f32"
-ABOUT = "Trained by federated learning:"
+EXPORT_MARK = "Trained by federated learning:"
 """Words in every README.md that ``write_model`` writes. They identify a folder as an earlier export."""
 
 
@@ -206,13 +206,13 @@ def check_model_outputs(out: Path) -> None:
     check_output(out / INFERENCE, r".{0,16}fedbus")
     check_output(out / SCHEMA_NAME, r'\{.*"columns":')
     check_output(out / MODEL_INFO, BEGINNING)
-    check_output(out / CARD, f".*{ABOUT}")
+    check_output(out / CARD, f".*{EXPORT_MARK}")
 
 
 def _is_ours(card: Path) -> bool:
     """Return whether ``write_model`` wrote this README.md."""
     try:
-        return ABOUT in card.read_text(encoding="utf-8", errors="replace")
+        return EXPORT_MARK in card.read_text(encoding="utf-8", errors="replace")
     except OSError:
         return False
 
@@ -287,7 +287,7 @@ def write_model(
     """
     name = f"global model after round {model.round}" if model.round else "base model"
     about = (
-        f"{ABOUT} this is the {name} of the fedbus run {markdown_text(model.run)}. "
+        f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."
     )
     about = f"{about}\n\n{markdown_text(score_in_words(model))}".rstrip()

@@ -52,16 +52,16 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case RunStarted() as data:
             users, rounds = number_of(data.users, "users"), number_of(data.config.rounds, "rounds")
             attack = f"; {text}" if (text := attack_text(data)) else ""
-            return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{attack}{_protection(view)}"
+            return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{attack}{_privacy_clause(view)}"
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
         case ImagesLabelled() as data:
             # The notice comes with the first user, so that the operator can cancel a long labelling.
             notice = data.notice if len(view.labelled) == 1 else ""
-            return "; ".join(filter(None, (_labelled(view), notice))) or None
+            return "; ".join(filter(None, (_labelling_line(view), notice))) or None
         # Late and repeated updates are rejected in normal operation, so they get no line.
         case UpdateRejected() as data if data.code not in HARMLESS_REJECTIONS:
-            return _rejected(data, view)
+            return _rejection_line(data, view)
         # A healthy long round is also extended. That needs no warning.
         case RoundExtended(progress=False) as data:
             return f"round {data.round}: no quorum yet, extended until {data.deadline.astimezone():%H:%M:%S}"
@@ -72,18 +72,19 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case RoundFailed() as data:
             return f"round {data.round} failed: {data.reason}{f' [{data.code}]' if data.code else ''}"
         case ModelPublished() as data:
-            return _on_own(view, data.round - 1)
+            return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data:
-            return _evaluated(data, view)
+            return _evaluation_line(data, view)
         case EvaluationFailed() as data:
             return f"round {data.round}: the model could not be evaluated: {data.reason}"
         case RunFinished() as data:
-            return f"run {data.status}{': ' + data.reason if data.reason else ''}{_result(view)}{_best(view)}"
+            reason = f": {data.reason}" if data.reason else ""
+            return f"run {data.status}{reason}{_result_clause(view)}{_best_clause(view)}"
         case _:
             return None
 
 
-def _protection(view: RunView) -> str:
+def _privacy_clause(view: RunView) -> str:
     """Return a clause with the figures of a protected run and what they promise, or an empty string."""
     return f"; {privacy.line}. {' '.join(privacy.notes)}" if (privacy := privacy_of(view)) else ""
 
@@ -107,11 +108,11 @@ def further_of(view: RunView, score: Score) -> Criterion | None:
     return further_criterion(view.criterion, task_type_of(view), score.accuracy, score.recall)
 
 
-def _result(view: RunView) -> str:
+def _result_clause(view: RunView) -> str:
     return f"; result: {text}" if (text := result_text(view)) else ""
 
 
-def _best(view: RunView) -> str:
+def _best_clause(view: RunView) -> str:
     """Return a clause that names the best model if that is not the newest, else an empty string."""
     better = view.best_before_newest
     if better is None:
@@ -145,7 +146,7 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
         case MasksSummed() as data:
             return f"round {data.round}: helper {data.helper} sent its sum of masks"
         case ModelPublished() as data:
-            own = f"; {text}" if (text := _on_own(view, data.round - 1)) else ""
+            own = f"; {text}" if (text := _own_accuracy_line(view, data.round - 1)) else ""
             return f"round {data.round}: new model of {number_of(data.updates, 'updates')}{own}"
         case _:
             return log_line(stored, view)
@@ -164,7 +165,7 @@ def marked_user(view: RunView, user: str) -> str:
     return f"{user} (hostile)" if view.started is not None and user in view.started.attackers else user
 
 
-def _labelled(view: RunView) -> str | None:
+def _labelling_line(view: RunView) -> str | None:
     labels = view.labels
     if labels is None or len(view.labelled) != view.users:
         return None
@@ -185,7 +186,7 @@ def noun_of(view: RunView) -> str:
     return noun_for_examples(task_type_of(view))
 
 
-def _rejected(data: UpdateRejected, view: RunView) -> str | None:
+def _rejection_line(data: UpdateRejected, view: RunView) -> str | None:
     so_far = view.rounds[data.round].rejections
     if so_far <= SHOWN_REJECTIONS:
         return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}; client {data.client}"
@@ -195,7 +196,7 @@ def _rejected(data: UpdateRejected, view: RunView) -> str | None:
     return None
 
 
-def _on_own(view: RunView, round_number: int) -> str | None:
+def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
     """Return a line with the accuracy of a round's model on the users' own examples, or ``None`` if it is unknown."""
     own = view.own_accuracy
     if (accuracy := own.get(round_number)) is None:
@@ -205,7 +206,7 @@ def _on_own(view: RunView, round_number: int) -> str | None:
     return f"{model}: {ACCURACY.named(accuracy)} on own {noun_of(view)}{gain}"
 
 
-def _evaluated(data: ModelEvaluated, view: RunView) -> str:
+def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     metric = data.updated.metric
     further = f", {criterion_text(criterion, data.updated)}" if (criterion := further_of(view, data.updated)) else ""
     if data.round == 0:
@@ -237,7 +238,7 @@ def progress_line(view: RunView, now: datetime) -> str:
     """Return a line such as "round 2: 38 of 100 updates, 8.7 s a user, about 9 min to go; run: about 30 min"."""
     round_, left = newest_round(view), time_left(view, now)
     if round_ is None or left.round is None:
-        return waits_for(view)
+        return waiting_line(view)
     run = "" if left.run is None or left.run == left.round else f"; run: {about(left.run)}"
     have = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
     each = fmean(task.predict_s + task.train_s for task in round_.tasks.values() if task.counts)
@@ -245,7 +246,7 @@ def progress_line(view: RunView, now: datetime) -> str:
     return f"{have}, {pace}{about(left.round)} to go{run}"
 
 
-def waits_for(view: RunView) -> str:
+def waiting_line(view: RunView) -> str:
     """Return a line about the event that the run is waiting for."""
     round_ = newest_round(view)
     if view.started is None:
@@ -260,7 +261,7 @@ def waits_for(view: RunView) -> str:
         case "asked":
             return f"waiting for the plan of round {round_.number}"
         case "open" if not round_.counted:
-            return _first_tasks(view, round_)
+            return _first_tasks_line(view, round_)
         case "open" if (missing := round_.quorum - round_.counted) > 0:
             return f"waiting for {number_of(missing, 'more updates')} of round {round_.number}"
         case "open":
@@ -289,7 +290,7 @@ def awaited_helpers(view: RunView) -> dict[str, str]:
     return {name: f"waiting for the helper {name} to join" for name in view.absent_helpers}
 
 
-def _first_tasks(view: RunView, round_: RoundView) -> str:
+def _first_tasks_line(view: RunView, round_: RoundView) -> str:
     """Return a line about a round without updates: how many examples its clients have predicted and trained on."""
     progress = [client.progress for client in view.clients.values() if client.progress is not None]
     if not progress:

@@ -24,11 +24,11 @@ from fedbus.agents.tools.experiments.planned_run import PlannedRun, notices_of
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.bus.errors import FedbusError
 
-BAR = 24
+BAR_WIDTH = 24
 """Characters of the progress bar."""
 PER_SECOND = 4
 """How often the display is drawn again."""
-SHOWN = 12
+SHOWN_RUNS = 12
 """Running runs that are shown, so that the display fits into a small terminal."""
 HEADING, GAP = 12, 3
 """Characters after which a heading may wrap in a table that is too wide, and those between two columns."""
@@ -132,17 +132,17 @@ class ExperimentDisplay:
     def __rich_console__(self, _: Console, options: ConsoleOptions) -> RenderResult:
         state = self.progress
         left = state.remaining_s(time.monotonic() - self._began)
-        full, empty = bar(state.ended, state.total, BAR, plain=is_plain(options))
+        full, empty = bar(state.ended, state.total, BAR_WIDTH, plain=is_plain(options))
         parts = [f"{state.ended}/{state.total} runs", *([f"{clock(left)} left"] if left is not None else [])]
         if state.problems:
             parts.append(f"{len(state.problems)} failed")
         yield one_line((full, "green"), (empty, "dim"), f" {', '.join(parts)}")
         running = list(state.running.values())
-        for each in running[:SHOWN]:
+        for each in running[:SHOWN_RUNS]:
             score = "" if each.score is None else f", {each.score:.3f}"
             yield one_line(f"  {each.run.name}: round {each.round} of {each.run.config.rounds}{score}")
-        if len(running) > SHOWN:
-            yield one_line(f"  and {number_of(len(running) - SHOWN, 'runs')} more")
+        if len(running) > SHOWN_RUNS:
+            yield one_line(f"  and {number_of(len(running) - SHOWN_RUNS, 'runs')} more")
         if (ended := state.ended) != self._summarised[0]:
             self._summarised = ended, self._summary(state)
         if self._summarised[1]:

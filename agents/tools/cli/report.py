@@ -19,10 +19,10 @@ from fedbus.agents.runtime.photos import Photos, read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
     RunReport,
+    baseline_in_words,
     build_report,
     cost_in_words,
     lowest_users_table,
-    majority_baseline,
     means_in_words,
     privacy_in_words,
     rare_classes_summary,
@@ -174,11 +174,11 @@ async def make_report(
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
     for line in filter(None, lines):
         console.print(line, soft_wrap=True)
-    if timing := depends_on_timing(view):
+    if timing := timing_in_words(view):
         console.print(timing, soft_wrap=True)
     if result.compared and result.per_class:
         console.print(sides_in_a_line(result.per_class))
-    if not has_rare_classes and (baseline := majority_baseline(result.per_class)):
+    if not has_rare_classes and (baseline := baseline_in_words(result.per_class)):
         console.print(baseline)
     if result.user_results is not None:
         console.print(users_table(result.user_results))
@@ -197,7 +197,7 @@ def print_rare_classes(view: RunView) -> bool:
     return bool(parts)
 
 
-def depends_on_timing(view: RunView) -> str:
+def timing_in_words(view: RunView) -> str:
     """Return a sentence if a round closed before all its updates were in, else an empty string.
 
     Another run with the same seed may then give another model.

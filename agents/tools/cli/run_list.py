@@ -46,7 +46,7 @@ from fedbus.bus.schemas.subjects import events_of_type
 BEST_WIDTH = 79
 """Columns that a terminal needs to show the best round and the time of day. In a narrower one, names of runs would be
 wrapped."""
-SUMMARISED = (RunStarted, RoundStarted, RoundFailed, ModelPublished, ModelEvaluated, RunFinished)
+SUMMARISED_EVENTS = (RunStarted, RoundStarted, RoundFailed, ModelPublished, ModelEvaluated, RunFinished)
 """Event types that ``update_summaries`` needs."""
 _OTHER_ROWS: dict[str, Any] = {
     **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
@@ -109,7 +109,7 @@ def run_list(
     table = plain_table(columns, sides=f"<<<>>{'>' * has_epsilon}<", padding=(0, 1, 0, 0))
     for summary in summaries:
         rounds = f"{summary.models}/{summary.started.config.rounds}"
-        best = best_model(summary) if summary.models else ""
+        best = best_model_text(summary) if summary.models else ""
         cells = (summary.started.run, short_date(summary.time, is_wide), summary.status, rounds, summary.quality)
         table.add_row(*(*cells, *[summary.spent] * has_epsilon, best)[: len(columns)])
     console.print(table if summaries else "no runs; start one with: fedbus run start")
@@ -146,7 +146,7 @@ def run_show(
         metric.name: "not evaluated yet" if score is None else metric.text(score.value),
         **({MEAN_ERROR.name: error} if score and (error := MEAN_ERROR.text(score.mean_absolute_error)) else {}),
         **({"class means": means} if score and (means := means_text(score)) else {}),
-        **({"best": best} if (best := best_model(summary)) else {}),
+        **({"best": best} if (best := best_model_text(summary)) else {}),
         **({"measured on": REPORT_HALF} if score and summary.has_stop_rule else {}),
         "users": f"{asyncio.run(_users_row(summary.started))}, {config.fraction:.0%} per round",
         **({"partition": summary.started.partition} if summary.started.partition else {}),
@@ -233,7 +233,7 @@ def examples_per_user(started: RunStarted) -> str:
     return f"an average of {examples}" if has_average else examples
 
 
-def best_model(summary: RunSummary) -> str:
+def best_model_text(summary: RunSummary) -> str:
     """Return the value of the criterion and the round of the best model, such as ``74.2%, round 2``."""
     if (best := summary.best) is None:
         return ""
@@ -258,7 +258,7 @@ async def _summaries(run: str) -> list[ListedRun]:
     async with connected("cli") as bus:
         if run != "*":
             await find_run(bus, run)
-        async for stored in stored_events(bus, [events_of_type(event.TYPE, run) for event in SUMMARISED]):
+        async for stored in stored_events(bus, [events_of_type(event.TYPE, run) for event in SUMMARISED_EVENTS]):
             update_summaries(summaries, stored)
         for name in [name for name, summary in summaries.items() if summary.finished is None]:
             async for stored in stored_events(bus, [events_of_type(event.TYPE, name) for event in BEFORE_TRAINING]):

@@ -55,12 +55,12 @@ WORK = {
 }
 """The job of each agent, for the message that it is missing."""
 NO_CLIENT = "no client is connected; start one: fedbus client --native 1, or open the dashboard: fedbus dashboard"
-UNABLE = (
+NO_MASKING_CLIENT_LINE = (
     "every connected client has refused this run, or cannot mask updates, or has a token for another run; "
     "read why in the clients' logs or tabs, upgrade fedbus there, or start another client: "
     "fedbus client --native 1"
 )
-UNWILLING = (
+NO_WILLING_CLIENT_LINE = (
     "every connected client has refused this run, which does not mask updates, or has a token for another run; "
     "start a run with --protect, or another client: fedbus client --native 1"
 )
@@ -256,7 +256,7 @@ class StallDiagnosis:
             return [self._no_client]
         left_out = self.heartbeats.count(f"{LEFT_OUT} {self.view.run}")
         if "gateway" in roles and left_out and left_out == self.heartbeats.clients():
-            return [UNABLE if self.view.has.helpers else UNWILLING]
+            return [NO_MASKING_CLIENT_LINE if self.view.has.helpers else NO_WILLING_CLIENT_LINE]
         return []
 
     def _restarting(self, role: str, logs: Path) -> str:

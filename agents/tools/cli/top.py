@@ -36,7 +36,7 @@ from fedbus.agents.tools.cli.clients import (
 )
 from fedbus.agents.tools.cli.console import console, one_line
 from fedbus.agents.tools.cli.interruption import until_interrupted
-from fedbus.agents.tools.cli.run_list import SUMMARISED, ListedRun, update_summaries
+from fedbus.agents.tools.cli.run_list import SUMMARISED_EVENTS, ListedRun, update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S, delays_of
 from fedbus.agents.tools.cli.terminal_layout import Listing, clock, columns, frame, keep_drawing
 from fedbus.agents.tools.system import AGENTS
@@ -134,7 +134,9 @@ class _BusMonitor:
                 self.view.beats[beat.role, beat.id] = beat, datetime.now(UTC)
 
     async def _follow(self) -> None:
-        async with self._bus.follow([events_of_type(event.TYPE) for event in (*SUMMARISED, *BEFORE_TRAINING)]) as items:
+        async with self._bus.follow(
+            [events_of_type(event.TYPE) for event in (*SUMMARISED_EVENTS, *BEFORE_TRAINING)]
+        ) as items:
             async for item in items:
                 if isinstance(item, Stored):
                     update_summaries(self.view.runs, item)

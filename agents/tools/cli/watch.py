@@ -33,7 +33,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 
-LATEST = 50
+LATEST_LINES = 50
 """Maximum number of lines about the latest events that a live display keeps. Few terminals have space for more."""
 FINAL_LINES = 60
 """Lines that the last frame of a finished run may have even if the terminal has fewer. This frame may scroll,
@@ -138,7 +138,7 @@ class RunDisplay:
         self.view = RunView(run)
         self._since = since
         self._live = live
-        self._latest = deque[str](maxlen=LATEST)
+        self._latest = deque[str](maxlen=LATEST_LINES)
         self._missing: Sequence[str] = ()
         self._printed = set[str]()
         self._printed_at = self._news_at = time.monotonic()

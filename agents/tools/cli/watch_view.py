@@ -20,7 +20,7 @@ from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report.text import BEST
+from fedbus.agents.tools.analysis.report.text import BEST_MARK
 from fedbus.agents.tools.cli.console import one_line
 from fedbus.agents.tools.cli.event_lines import (
     attack_text,
@@ -31,7 +31,7 @@ from fedbus.agents.tools.cli.event_lines import (
     noun_of,
     result_text,
     task_type_of,
-    waits_for,
+    waiting_line,
 )
 from fedbus.agents.tools.cli.terminal_layout import (
     Listing,
@@ -46,9 +46,9 @@ from fedbus.agents.tools.cli.terminal_layout import (
     sparkline,
 )
 
-WIDE = 116
+TWO_COLUMN_WIDTH = 116
 """Terminal width, in columns, from which the table of rounds is drawn next to the clients and the latest events."""
-LOW = 18
+FULL_HEIGHT = 18
 """Below this height in lines, the loss is shown only in the table, and users only as counts."""
 TABLE_WIDTH, LABEL_WIDTH, BAR_WIDTH, BAR_TEXT, SPARK_WIDTH = 66, 9, 40, 43, 40
 """Widths in columns: of the table of rounds, of the labels before other lines, of the longest progress bar, of the text
@@ -88,15 +88,15 @@ class RunPicture:
         """Render the lines for this console."""
         head = self._head(options.max_width, plain=is_plain(options))
         rounds, work, latest = _rounds(self.view), _work(self.view), _latest(self.latest)
-        if options.max_width >= WIDE:
-            width = TABLE_WIDTH + (0 if self.view.criterion == Criterion() else 1 + len(BEST))
+        if options.max_width >= TWO_COLUMN_WIDTH:
+            width = TABLE_WIDTH + (0 if self.view.criterion == Criterion() else 1 + len(BEST_MARK))
             return frame(console, options, self.height, head, [rounds], [work, latest], width)
         return frame(console, options, self.height, head, [rounds, work, latest])
 
     def _head(self, width: int, *, plain: bool) -> Iterator[RenderableType]:
         view, newest = self.view, newest_round(self.view)
         yield self._headline()
-        waits = waits_for(view)
+        waits = waiting_line(view)
         if view.finished is None:
             yield one_line((waits, "dim"))
         elif view.finished.reason:
@@ -110,15 +110,17 @@ class RunPicture:
             yield _row("attack", (attack, "red"))
         if privacy := privacy_of(view):
             yield _row("privacy", privacy.line)
-            yield one_line((" ".join(privacy.notes if self.height >= LOW else privacy.notes[:1]), "dim"), wraps=True)
+            yield one_line(
+                (" ".join(privacy.notes if self.height >= FULL_HEIGHT else privacy.notes[:1]), "dim"), wraps=True
+            )
         if newest is not None and newest.phase == "open" and view.finished is None:
             yield self._progress(newest, width, plain=plain)
         if view.started is not None and view.finished is None:
-            yield from _users(view, newest, width - LABEL_WIDTH, plain=plain, drawn=self.height >= LOW)
+            yield from _users(view, newest, width - LABEL_WIDTH, plain=plain, drawn=self.height >= FULL_HEIGHT)
         if speed := self._pace():
             yield _row("total" if view.finished else "speed", speed)
         scores = list(_scores(view, max(1, min(SPARK_WIDTH, width - 40)), plain=plain))
-        yield from scores if self.height >= LOW else scores[:1]
+        yield from scores if self.height >= FULL_HEIGHT else scores[:1]
 
     def _headline(self) -> RenderableType:
         view, status = self.view, self.view.status
@@ -239,7 +241,7 @@ def _chart_of(criterion: Criterion, scores: Sequence[Score], width: int, *, plai
 def _rounds(view: RunView) -> Listing:
     """Return a table of the newest finished rounds, with the base model on top if all of them fit.
 
-    ``BEST`` marks the best model. A criterion other than the accuracy takes the place of the loss.
+    ``BEST_MARK`` marks the best model. A criterion other than the accuracy takes the place of the loss.
     """
     base, best, own = view.base, view.best, view.own_accuracy
     metric, first = view.has.metric, MetricColumns(task_type_of(view), view.has.user_figures)
@@ -256,7 +258,7 @@ def _rounds(view: RunView) -> Listing:
     def scores(number: int, score: Score) -> tuple[str, ...]:
         texts = [metric.text(score.value), second.metric().text(second.value(score))]
         if number == marked:
-            texts[second == view.criterion] = BEST + texts[second == view.criterion]
+            texts[second == view.criterion] = BEST_MARK + texts[second == view.criterion]
         return *first.cells(own.get(number), texts[0], score.mean_absolute_error), texts[1]
 
     def row(round_: RoundView) -> tuple[str, ...]:

@@ -37,7 +37,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.user_dataset import MEDIA_TYPE
 
-_FEDERATED: dict[str, Any] = {
+_FEDERATED_SETTINGS: dict[str, Any] = {
     **dict.fromkeys(("fraction", "quorum", "asynchronous", "strategy", "strategy_settings", "equal_weights"), True),
     **dict.fromkeys(("max_update_norm", "over_norm", "clip_to_median", "attack", "protection"), True),
     "training": {"proximal", "personal", "ditto", "encoding", "time_limit_s", "stragglers"},
@@ -47,7 +47,7 @@ _FEDERATED: dict[str, Any] = {
 
 def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     """Return the baseline of a run. Runs that differ only in federated settings get baselines with the same digest."""
-    settings = run.config.model_dump(exclude=_FEDERATED)
+    settings = run.config.model_dump(exclude=_FEDERATED_SETTINGS)
     settings["training"] |= Steps("all", run.config.steps.batch_size or DEFAULT_BATCH_SIZE, 0)._asdict()
     config = RunConfig.model_validate(settings)
     speed = run.speed._replace(together=False)

@@ -121,7 +121,7 @@ class Measure(NamedTuple):
 
 FINAL, BEST, LATE, USERS = (Measure(kind) for kind in (*MOMENTS, "users"))
 LOSS = Measure("final", Criterion("loss"))
-BASIC = {"final": FINAL, "best": BEST, "loss": LOSS, "late": LATE, "users": USERS}
+BASIC_MEASURES = {"final": FINAL, "best": BEST, "loss": LOSS, "late": LATE, "users": USERS}
 """The measures that the first columns of the CSV files and the dashboard have, by name."""
 Metrics = str | Sequence[str] | None
 """The name of a measure, or several names."""

@@ -15,16 +15,32 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
-from fedbus.agents.tools.experiments.measures import BASIC, BEST, COSTS, FINAL, LATE, LOSS, MOMENTS, USERS, Measure
+from fedbus.agents.tools.experiments.measures import (
+    BASIC_MEASURES,
+    BEST,
+    COSTS,
+    FINAL,
+    LATE,
+    LOSS,
+    MOMENTS,
+    USERS,
+    Measure,
+)
 from fedbus.agents.tools.experiments.scores import RunScores, common_metric, comparable, spread_of, values_of
-from fedbus.agents.tools.experiments.shown import deciding, for_rare_class, further_measures, notes_on, stall_notes
+from fedbus.agents.tools.experiments.shown import (
+    deciding,
+    for_rare_class,
+    further_measures,
+    notes_on,
+    stall_notes,
+)
 from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry, as_central, in_words, shared_labels
 from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
 from fedbus.data.plots import MAX_COLUMNS
 
-SHARED = "final accuracy, best accuracy and loss are those of the shared model, not of the personal ones"
+SHARED_MODEL_NOTE = "final accuracy, best accuracy and loss are those of the shared model, not of the personal ones"
 _CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ (?:seeds|folds))"
-_OURS = {
+_OWN_FILE_PATTERNS = {
     "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,|fold,training_users,",
     "runs.csv": r"(?:[^\n]*,)?seed,final_\w+,best_\w+,final_loss,",
     "curves.csv": r"(?:[^\n]*,)?seed,central,round,megabytes,seconds\b",
@@ -91,10 +107,12 @@ class SweepResults:
 
     @cached_property
     def _further(self) -> list[Measure]:
-        """The measures that follow ``BASIC`` in the CSV files."""
+        """The measures that follow ``BASIC_MEASURES`` in the CSV files."""
         scores = [Measure(moment, criterion) for moment in MOMENTS for criterion in self._criteria]
         return [
-            each for each in dict.fromkeys([*map(Measure, COSTS), *self.shown, *scores]) if each not in BASIC.values()
+            each
+            for each in dict.fromkeys([*map(Measure, COSTS), *self.shown, *scores])
+            if each not in BASIC_MEASURES.values()
         ]
 
     def finished(self, entry: SweepEntry) -> list[RunScores]:
@@ -131,7 +149,7 @@ class SweepResults:
             only: the measures that get columns. Default: all.
         """
         columns = self._setting_columns(typed=typed) | {"seeds": int}
-        measures = list(dict.fromkeys(only)) or [*BASIC.values(), *self._further]
+        measures = list(dict.fromkeys(only)) or [*BASIC_MEASURES.values(), *self._further]
         for measure in measures:
             key = measure.key(self.metric)
             columns |= {f"{key}_mean": float, f"{key}_std": float}
@@ -195,7 +213,7 @@ def text_table(results: SweepResults) -> TextTable:
     seeds = max(len(entry.runs) for entry in sweep.entries)
     caption = ["one seed" if seeds == 1 else f"mean ± standard deviation over {seeds} seeds"]
     if measures != [USERS] and any(scores.has_personal for scores in finished):
-        caption.append(SHARED)
+        caption.append(SHARED_MODEL_NOTE)
     caption += results.notes
     if not sweep.columns:
         cells = [[*row, *(cell_text(results, entry, each) for each in measures)] for row, (entry,) in rows]
@@ -262,7 +280,7 @@ def check_tables(folder: Path) -> None:
     Raises:
         OutputTakenError: one of the files exists, and no experiment has written it.
     """
-    for name, ours in _OURS.items():
+    for name, ours in _OWN_FILE_PATTERNS.items():
         check_output(folder / name, ours)
 
 

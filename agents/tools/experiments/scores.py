@@ -47,12 +47,12 @@ from fedbus.bus.recording.lines import malformed, numbered_lines, parse_header, 
 from fedbus.bus.schemas.envelope import Stored, event_of
 
 K = TypeVar("K")
-_READ = {event.TYPE.encode() for event in (*COST_EVENTS, ModelEvaluated, RunFinished)}
+_NEEDED_TYPES = {event.TYPE.encode() for event in (*COST_EVENTS, ModelEvaluated, RunFinished)}
 """Types of the events that are needed. Other lines are not parsed, which saves time."""
 _TYPE, _OBJECT = re.compile(rb'"fedbus\.([a-z._]+)"'), re.compile(rb'\s*\{\s*"ref"[^}]*"([0-9a-f]{64})"')
 LATE_ROUNDS = 10
 """Number of last rounds whose mean is ``late``, as papers report it for runs that swing between rounds."""
-HEAD = 2_000
+LINE_HEAD_BYTES = 2_000
 """Bytes at the beginning of a line that contain the event's type, or the object's digest."""
 MAX_CLASSES = MAX_DENSE_CLASSES
 """Most classes whose own scores are read. The confusion matrices of more would take long."""
@@ -188,19 +188,19 @@ def read_scores(path: Path) -> RunScores:
         OSError: the file cannot be read.
     """
     events, details = list[Stored](), dict[str, EvaluationDetails]()
-    header, types, wanted = None, set(_READ), set[str]()
+    header, types, wanted = None, set(_NEEDED_TYPES), set[str]()
     for number, line in numbered_lines(path):
         try:
             if header is None:
                 header = parse_header(from_json(line))
-            elif found := _OBJECT.match(line, 0, HEAD):
+            elif found := _OBJECT.match(line, 0, LINE_HEAD_BYTES):
                 if (digest := found[1].decode()) in wanted:
                     content = from_json(base64.b64decode(from_json(line)["base64"]))
                     if len(content["classes"]) > MAX_CLASSES:
                         wanted.clear()
                     else:
                         details[digest] = EvaluationDetails.model_validate(content)
-            elif (found := _TYPE.search(line, 0, HEAD)) and found[1] in types:
+            elif (found := _TYPE.search(line, 0, LINE_HEAD_BYTES)) and found[1] in types:
                 fields = from_json(line)
                 event = event_of(upgrade_event(fields["event"], header.version))
                 events.append(Stored(fields["sequence"], datetime.fromisoformat(fields["time"]), event))

@@ -11,7 +11,7 @@ from pydantic import Field, ValidationError
 
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.execution import ExperimentProgress
-from fedbus.agents.tools.experiments.measures import BASIC, FINAL, Measure
+from fedbus.agents.tools.experiments.measures import BASIC_MEASURES, FINAL, Measure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, cell_text
@@ -88,7 +88,7 @@ class StateWriter:
     def __init__(self, folder: Path, sweep: Sweep, recordings: RunRecordings, measure: Measure = FINAL) -> None:
         self._folder, self._sweep, self._recordings = folder, sweep, recordings
         self._lead = measure
-        self._measure: Any = next((name for name, basic in BASIC.items() if basic == measure), "final")
+        self._measure: Any = next((name for name, basic in BASIC_MEASURES.items() if basic == measure), "final")
         self._began = time.monotonic()
         self._written = -math.inf
         folder.mkdir(parents=True, exist_ok=True)
@@ -156,7 +156,7 @@ def _run_state(
     seed = run.config.seed
     if scores:
         recording = f"{recordings.folder.name}/{path.name}" if (path := recordings.find(run)) else ""
-        measured: dict[str, Any] = {name: scores.of(measure) for name, measure in BASIC.items()}
+        measured: dict[str, Any] = {name: scores.of(measure) for name, measure in BASIC_MEASURES.items()}
         return RunState(
             seed=seed, state="done", round=scores.rounds, score=scores.final, recording=recording, **measured
         )

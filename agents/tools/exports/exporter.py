@@ -32,7 +32,7 @@ ExportTarget = Literal["csv", "mlflow", "otel", "parquet", "tensorboard", "wandb
 EXPORT_TARGETS: tuple[ExportTarget, ...] = get_args(ExportTarget)
 """Each is a module of this package with an ``Export`` class."""
 Setting = bool | int | float | str
-SKIPPED = "training.augmentation"
+SKIPPED_SETTINGS = "training.augmentation"
 """Group of settings to leave out: the ranges of the random changes to augmented copies."""
 RETRY_S = 5.0
 """Seconds between two calls while a tracker does not answer, and before the first retry of a failed export.
@@ -42,7 +42,7 @@ MAX_RETRY_S = 300.0
 """Maximum pause before a retry in seconds, so that exports catch up within minutes once their tracker works."""
 UNREACHABLE_S = 60.0
 """Seconds for which a call is retried while the tracker does not answer. A restart of its server should take less."""
-RECENT = timedelta(minutes=1)
+RECENT_PERIOD = timedelta(minutes=1)
 """A run that finished at most this long before the exporter started is exported too, if an older run is still open."""
 log = logging.getLogger(__name__)
 
@@ -140,7 +140,11 @@ def settings(view: RunView) -> dict[str, Setting]:
         sources["protection.helper_names"] = " ".join(view.has.helpers)
         sources["training.encoding"] = started.config.encoding
     values = flat(started.config.model_dump(mode="json") | sources)
-    return {name: value for name, value in values if isinstance(value, Setting) and not name.startswith(f"{SKIPPED}.")}
+    return {
+        name: value
+        for name, value in values
+        if isinstance(value, Setting) and not name.startswith(f"{SKIPPED_SETTINGS}.")
+    }
 
 
 async def export_run(bus: Bus, run: str, exporter: Exporter) -> RunView:
@@ -206,7 +210,7 @@ async def export_runs(bus: Bus, exporter_of: Callable[[str], Exporter]) -> None:
 
     A failed export is retried with the same exporter. It does not delay the exports of other runs.
     """
-    after, since = (await find_start_position(bus)).after, datetime.now(UTC) - RECENT
+    after, since = (await find_start_position(bus)).after, datetime.now(UTC) - RECENT_PERIOD
     finished = {
         end.event.data.run async for end in run_boundaries(bus, after=after, types=(RunFinished,)) if end.time < since
     }

@@ -23,14 +23,14 @@ from fedbus.agents.tools.exports.trackers import ExportOccupiedError, causes_of,
 from fedbus.bus.process.installation import package
 
 PROJECT = "fedbus"
-STARTED = "fedbus.started"
+START_TIME_KEY = "fedbus.started"
 """Key of the run's start time in the W&B config. It distinguishes runs of the same name."""
 EXTRA = "fedbus[wandb]"
 BLOCK, FILE_HEADER, FRAGMENT_HEADER = 32 * 1024, 7, 7
 """Sizes in bytes in LevelDB's log format, which wandb uses. A record is split into fragments at the end of a block."""
 FULL, LAST = 1, 4
 """Types of the fragments that complete a record."""
-MARK = "fedbus.json"
+IDENTITY_FILE = "fedbus.json"
 """File in the folder of an offline export, with the part of the config that identifies the run. W&B ignores it."""
 
 
@@ -57,7 +57,7 @@ class Export:
         """
         self._folder.mkdir(parents=True, exist_ok=True)
         assert view.started_at is not None
-        config = settings(view) | {STARTED: view.started_at.isoformat()}
+        config = settings(view) | {START_TIME_KEY: view.started_at.isoformat()}
         if self._mode == "offline":
             self._remove_earlier(config)
         with self._errors():
@@ -81,7 +81,7 @@ class Export:
         if self._mode == "offline":
             folder = Path(self._tracked.dir).parent
             # wandb's own file has the start time too, but may still be incomplete after wandb has closed the run.
-            (folder / MARK).write_text(json.dumps({STARTED: config[STARTED]}))
+            (folder / IDENTITY_FILE).write_text(json.dumps({START_TIME_KEY: config[START_TIME_KEY]}))
             self.hint = f"wandb sync {shlex.quote(os.path.relpath(folder))}"
 
     def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
@@ -129,8 +129,8 @@ class Export:
 
 def _same_run(config: Mapping[str, Any], existing: Mapping[str, Any]) -> bool:
     """Return whether an export of the run with ``config`` wrote the ``existing`` config."""
-    if STARTED in existing:
-        return bool(existing[STARTED] == config[STARTED])
+    if START_TIME_KEY in existing:
+        return bool(existing[START_TIME_KEY] == config[START_TIME_KEY])
     # Earlier versions wrote no start time. Then all settings that both configs have must agree, and the existing config
     # must have the two digests that only fedbus writes.
     same = all(existing[name] == value for name, value in config.items() if name in existing)
@@ -147,7 +147,7 @@ def _earlier_folders(folder: Path, run: str) -> Iterator[tuple[Path, Mapping[str
     for path in folder.glob("offline-run-*"):
         if name.fullmatch(path.name) and path.is_dir() and not path.is_symlink():
             try:
-                config = json.loads((path / MARK).read_text())
+                config = json.loads((path / IDENTITY_FILE).read_text())
             except (OSError, ValueError):
                 # Earlier versions wrote no mark.
                 config = _config(path / f"run-{run}.wandb")

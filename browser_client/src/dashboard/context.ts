@@ -113,13 +113,13 @@ const NOTHING = { value: null, problem: '', isLoading: false } as const;
 const LOADING = { ...NOTHING, isLoading: true } as const;
 
 /** Error codes of a lost connection. Any other error would recur. */
-const LOST = ['unreachable', 'object_unreachable'];
+const LOST_CONNECTION_CODES = ['unreachable', 'object_unreachable'];
 /** Milliseconds until a value is loaded again. */
 const RETRY_MS = 5_000;
 
 /** Return true for an error after which a later attempt can succeed. */
 export const isLost = (error: unknown): boolean =>
-  LOST.includes((error as { readonly code?: string } | null)?.code ?? '');
+  LOST_CONNECTION_CODES.includes((error as { readonly code?: string } | null)?.code ?? '');
 
 /** Call `onResult` with the result of `load`. Returns a function that ends this. */
 export function startLoading<T>(load: () => Promise<T | null>, onResult: (result: Loadable<T>) => void): () => void {

@@ -1,6 +1,6 @@
 /** The state of the dashboard: the current view, the list of runs and the opened runs. Components render it. */
 import type { FunctionComponent } from 'preact';
-import { type ClientLine, GatewayApi, GatewayError, type Me, REFUSED } from '../gateway/api';
+import { type ClientLine, GatewayApi, GatewayError, type Me, REFUSAL_CODES } from '../gateway/api';
 import { feedsInTurn, RunFeed } from '../gateway/feed';
 import { openObjectCache } from '../objects/cache';
 import { ObjectStore } from '../objects/store';
@@ -258,7 +258,7 @@ export class Model {
       if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
-      const refused = REFUSED.includes(error.code);
+      const refused = REFUSAL_CODES.includes(error.code);
       if (refused) this.#refreshAt = Infinity;
       this.link = { state: refused ? 'refused' : 'lost', code: error.code, problem: error.message };
     }

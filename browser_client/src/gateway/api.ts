@@ -23,7 +23,7 @@ const clientLine = record({ client: text(), engine: text(), leases: integer(0) }
 export type ClientLine = Checked<typeof clientLine>;
 
 /** Error codes for denied access. Do not retry: after many wrong tokens, the gateway may reject valid ones, too. */
-export const REFUSED = ['token', 'role', 'too_many_failures'];
+export const REFUSAL_CODES = ['token', 'role', 'too_many_failures'];
 
 export class GatewayApi {
   readonly fetchFrom: typeof fetch;

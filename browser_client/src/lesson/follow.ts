@@ -1,6 +1,6 @@
 /** Follows a lesson by long polling, which needs no connection that a locked phone could lose. */
 import { GatewayError, readAnswer } from '../gateway/answers';
-import { REFUSED } from '../gateway/api';
+import { REFUSAL_CODES } from '../gateway/api';
 import { authorizedFetch, sleep } from '../objects/requests';
 import type { Check } from '../schemas/checks';
 import { POLL_S } from '../schemas/generated/lesson';
@@ -32,7 +32,7 @@ export async function follow<View extends { readonly tag: string }>(
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
       handlers.onError(error);
-      if (REFUSED.includes(error.code)) return;
+      if (REFUSAL_CODES.includes(error.code)) return;
       tag = '';
       await sleep(RETRY_MS);
     }

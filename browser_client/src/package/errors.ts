@@ -1,7 +1,7 @@
 /** The errors of fedbus-client, each with advice. The package's README describes the codes. */
 
 const NEW_TOKEN = "The gateway's operator makes one with `fedbus token create --role train --run NAME`.";
-const RETRY = 'Check the connection, and try again.';
+const RETRY_HINT = 'Check the connection, and try again.';
 /** The worker brings the hints for its own errors, so that a page need not load them. */
 const HINTS: Readonly<Record<string, string>> = {
   closed: 'Load the model again.',
@@ -25,7 +25,7 @@ export class FedbusError extends Error {
   constructor(
     readonly code: string,
     message: string,
-    readonly hint: string = HINTS[code] ?? RETRY,
+    readonly hint: string = HINTS[code] ?? RETRY_HINT,
   ) {
     const sentence = message.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/[^.]$/, '$&.');
     // The console shows the stack, which begins with this text.

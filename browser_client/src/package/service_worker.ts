@@ -24,7 +24,7 @@ const MAX_FILES = 200;
 const SIZE_HEADER = 'fedbus-bytes';
 const PAGE_PARTS = ['document', 'iframe', 'script', 'worker', 'style', 'font', 'image'];
 /** What the package fetches and does not keep itself. The other files of a model are in its own cache. */
-const FETCHED = /\.(wasm|mjs|zip)$|\/manifest\.json$/;
+const FETCHED_FILES = /\.(wasm|mjs|zip)$|\/manifest\.json$/;
 /** With `credentialless`, a page can still show images of other sites. Browsers that lack it use one thread. */
 const ISOLATION = { 'Cross-Origin-Opener-Policy': 'same-origin', 'Cross-Origin-Embedder-Policy': 'credentialless' };
 const isolates = new URLSearchParams(self.location.search).has('isolate');
@@ -35,7 +35,7 @@ self.addEventListener('fetch', (event) => {
   const { destination, method, headers, url } = event.request;
   const { pathname, searchParams, protocol } = new URL(url);
   const isPublic = method === 'GET' && !headers.has('authorization') && !searchParams.has('token');
-  const isNeeded = PAGE_PARTS.includes(destination) || FETCHED.test(pathname);
+  const isNeeded = PAGE_PARTS.includes(destination) || FETCHED_FILES.test(pathname);
   const isKept = isPublic && isNeeded && protocol.startsWith('http') && !headers.has('range');
   const isIsolated = isolates && ['document', 'iframe', 'worker'].includes(destination);
   if (!isKept && !isIsolated) return;

@@ -19,7 +19,7 @@ export interface Wording {
 }
 
 const NOTHING: Wording = { summary: [], helpers: [], sent: [], unprotected: [] };
-const PLAIN = 'the server sees your update, and for simple models it can rebuild examples from it';
+const PLAIN_RUN_WARNING = 'the server sees your update, and for simple models it can rebuild examples from it';
 const ABOUT_THE_CLIENT = "this client's name, its training engine and its measured speed";
 /** `fedbus audit-privacy --noise` rebuilds nothing from this noise on. Ten rounds of the default noise average to it. */
 const TRIED_NOISE = 0.15;
@@ -36,7 +36,7 @@ export function explain(offer: Offer, policy: Policy, own: string | null): Wordi
         'There is no active run. If you start now, the tab trains for the next one, on examples from the server.',
         whyRefused(null, policy) !== null
           ? 'The tab refuses runs that do not mask updates.'
-          : `If that run is not protected, ${PLAIN}.`,
+          : `If that run is not protected, ${PLAIN_RUN_WARNING}.`,
       );
     case 'awaiting':
       return only(
@@ -57,7 +57,7 @@ function plainRun(own: string | null): Wording {
       own === null
         ? 'The tab trains on examples from the server, and uses none of your files for that.'
         : ownExamples(own),
-      `Updates are not masked: ${PLAIN}.`,
+      `Updates are not masked: ${PLAIN_RUN_WARNING}.`,
     ],
     sent: [
       "your update: the change of the model's weights",

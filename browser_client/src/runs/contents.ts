@@ -21,11 +21,11 @@ export const BEFORE_START = {
   held_out: true,
   /** Clients predict their examples before they train. A simulation can skip that. */
   predictions: true,
-  /** Each update tells its predictions, losses, counts and times. A masked update does not. */
+  /** Each update reports its predictions, losses, counts and times. A masked update does not. */
   user_figures: true,
-  /** Rounds spend a privacy budget, and tell noisy means over their users. */
+  /** Rounds spend a privacy budget, and report noisy means over their users. */
   budget: false,
-  /** The names of the helpers, whose answers each round needs. */
+  /** The names of the helpers that must answer in each round. */
   helpers: [] as readonly string[],
   /** Evaluations measure the backdoor of an attack. */
   backdoor: false,

@@ -13,7 +13,7 @@ const predictionCount: Check<number> = (value, where) => predictions(value, wher
  * The data that the dashboard keeps of each type of event. A tab may hold a hundred thousand events, so it does not keep
  * the long lists of tasks and updates. `fullData` parses them when they are needed.
  */
-const KEPT = {
+const KEPT_FIELDS = {
   ...EVENTS,
   'fedbus.task.assigned': record({ run, round, user }),
   'fedbus.update.submitted': record({
@@ -22,8 +22,8 @@ const KEPT = {
   }),
 };
 
-export type EventType = keyof typeof KEPT;
-export type DataOf<T extends EventType> = Checked<(typeof KEPT)[T]>;
+export type EventType = keyof typeof KEPT_FIELDS;
+export type DataOf<T extends EventType> = Checked<(typeof KEPT_FIELDS)[T]>;
 /** An event of a type that the dashboard knows. */
 export type KnownEvent = { [T in EventType]: { readonly type: T; readonly data: DataOf<T> } }[EventType];
 /** An event about one round. */
@@ -58,7 +58,7 @@ const envelope = record({
 /** Parse an event. Throws CheckError if it is malformed. */
 export function readEntry(json: string, sequence: number, time: string | null = null): Entry {
   const { id, type, source, time: created, causationid, data } = parseJson(json, envelope, 'event');
-  const check = Object.hasOwn(KEPT, type) ? KEPT[type as EventType] : null;
+  const check = Object.hasOwn(KEPT_FIELDS, type) ? KEPT_FIELDS[type as EventType] : null;
   return {
     sequence,
     time: time ?? created ?? '',

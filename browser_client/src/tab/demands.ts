@@ -1,10 +1,10 @@
 /** What the person at this device demands of runs. All tabs of the origin share it through the browser's storage. */
 import { type Keys, NO_DEMANDS, outsideHelpers, type Policy, type Terms } from '../privacy/policy';
 
-const REQUIRED = 'fedbus.protected';
+const REQUIREMENT_KEY = 'fedbus.protected';
 /** Both hold keys in the notation of links. */
-const PINS = 'fedbus.pins';
-const KNOWN = 'fedbus.helpers';
+const PINS_KEY = 'fedbus.pins';
+const KNOWN_HELPERS_KEY = 'fedbus.helpers';
 
 export class Demands {
   readonly #listeners = new Set<() => void>();
@@ -15,12 +15,12 @@ export class Demands {
   ) {}
 
   get policy(): Policy {
-    const requiresProtection = this.storage.getItem(REQUIRED) === '1';
+    const requiresProtection = this.storage.getItem(REQUIREMENT_KEY) === '1';
     return {
       ...NO_DEMANDS,
       requiresProtection,
-      pins: this.#keys(PINS),
-      known: this.#keys(KNOWN),
+      pins: this.#keys(PINS_KEY),
+      known: this.#keys(KNOWN_HELPERS_KEY),
       isSecure: this.isSecure,
     };
   }
@@ -44,27 +44,30 @@ export class Demands {
     if (parameters.get('protected') === '1') this.requireProtection(true);
     const pins = parseKeys(parameters.getAll('helpers').join(','));
     // A replaced pin becomes a known key, so that the person is asked about the new one.
-    const replaced = [...this.#keys(PINS)].filter(([name, key]) => (pins.get(name) ?? key) !== key);
-    this.#store(KNOWN, [...replaced, ...this.#keys(KNOWN)]);
-    this.#store(PINS, [...this.#keys(PINS), ...pins]);
+    const replaced = [...this.#keys(PINS_KEY)].filter(([name, key]) => (pins.get(name) ?? key) !== key);
+    this.#store(KNOWN_HELPERS_KEY, [...replaced, ...this.#keys(KNOWN_HELPERS_KEY)]);
+    this.#store(PINS_KEY, [...this.#keys(PINS_KEY), ...pins]);
   }
 
   requireProtection(isRequired: boolean): void {
-    this.#set(REQUIRED, isRequired ? '1' : '');
+    this.#set(REQUIREMENT_KEY, isRequired ? '1' : '');
   }
 
   removePins(): void {
-    this.#store(PINS, []);
+    this.#store(PINS_KEY, []);
   }
 
   /** Remember the keys of the outside helpers whose names are new. */
   remember(terms: Terms): void {
-    this.#store(KNOWN, [...outsideHelpers(terms).map(({ name, key }) => [name, key] as const), ...this.#keys(KNOWN)]);
+    this.#store(KNOWN_HELPERS_KEY, [
+      ...outsideHelpers(terms).map(({ name, key }) => [name, key] as const),
+      ...this.#keys(KNOWN_HELPERS_KEY),
+    ]);
   }
 
   /** Replace the known key of a helper. */
   trust(name: string, key: string): void {
-    this.#store(KNOWN, [...this.#keys(KNOWN), [name, key]]);
+    this.#store(KNOWN_HELPERS_KEY, [...this.#keys(KNOWN_HELPERS_KEY), [name, key]]);
   }
 
   #keys(item: string): Keys {
@@ -96,7 +99,7 @@ export function pageDemands(): Demands {
   demands.readLink(location.hash);
   addEventListener('hashchange', () => demands.readLink(location.hash));
   addEventListener('storage', ({ key }) => {
-    if (key === null || [REQUIRED, PINS, KNOWN].includes(key)) demands.changed();
+    if (key === null || [REQUIREMENT_KEY, PINS_KEY, KNOWN_HELPERS_KEY].includes(key)) demands.changed();
   });
   return demands;
 }

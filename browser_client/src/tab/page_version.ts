@@ -4,7 +4,7 @@
  */
 
 /** Key in the session storage for the page versions that have already reloaded in this tab. */
-const RELOADED = 'fedbus.reloaded';
+const RELOADED_VERSIONS_KEY = 'fedbus.reloaded';
 
 const STILL_REFUSED = 'Reloading the page did not help.';
 const RELOAD_MANUALLY =
@@ -40,10 +40,10 @@ export class PageVersion {
   /** Reload the page, or return a message for the person if it cannot reload by itself. */
   reload(): string {
     const { version, session, mayLeave, reload } = this.host;
-    const reloaded = session.getItem(RELOADED)?.split(' ') ?? [];
+    const reloaded = session.getItem(RELOADED_VERSIONS_KEY)?.split(' ') ?? [];
     if (reloaded.includes(version)) return STILL_REFUSED;
     if (!mayLeave()) return RELOAD_MANUALLY;
-    session.setItem(RELOADED, [...reloaded, version].join(' '));
+    session.setItem(RELOADED_VERSIONS_KEY, [...reloaded, version].join(' '));
     reload();
     return '';
   }

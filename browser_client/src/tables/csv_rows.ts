@@ -2,8 +2,8 @@
 import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
 import { decodeFile } from '../texts/encode';
-import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
 import { findDayFirst, MS_PER_DAY, timeOf } from './dates';
+import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
 import { findDecimal, type Notation, numberOf, withoutUnit } from './notation';
 
 /** A row in the notation of this page. The label is empty if the file has none. */
@@ -85,11 +85,11 @@ const unknownWords = (words: ReadonlySet<string>): string =>
   words.size === 0 ? '' : `The model does not know ${[...words].slice(0, 3).join(', ')}. Such words count as “other”.`;
 
 /** Characters of a cell to show in a message. A cell can contain a whole text. */
-const SHOWN = 40;
+const SHOWN_CHARACTERS = 40;
 
 function quoted(cell: string): string {
   if (cell === '') return 'nothing';
-  return `“${cell.length > SHOWN ? `${cell.slice(0, SHOWN - 1)}…` : cell}”`;
+  return `“${cell.length > SHOWN_CHARACTERS ? `${cell.slice(0, SHOWN_CHARACTERS - 1)}…` : cell}”`;
 }
 
 /** Return a cell in the notation of this page, or an empty text if it is missing or not of the column's type. */

@@ -36,9 +36,9 @@ function joinBytes(tokens: readonly string[]): string {
 }
 
 const isVisible = (byte: number): boolean => (byte > 0x20 && byte < 0x7f) || (byte > 0xa0 && byte !== 0xad);
-const ALL = Array.from({ length: 256 }, (_, byte) => byte);
-const HIDDEN = ALL.filter((byte) => !isVisible(byte));
+const ALL_BYTES = Array.from({ length: 256 }, (_, byte) => byte);
+const INVISIBLE_BYTES = ALL_BYTES.filter((byte) => !isVisible(byte));
 const BYTE_OF: ReadonlyMap<string, number> = new Map([
-  ...ALL.filter(isVisible).map((byte) => [String.fromCharCode(byte), byte] as const),
-  ...HIDDEN.map((byte, at) => [String.fromCharCode(0x100 + at), byte] as const),
+  ...ALL_BYTES.filter(isVisible).map((byte) => [String.fromCharCode(byte), byte] as const),
+  ...INVISIBLE_BYTES.map((byte, at) => [String.fromCharCode(0x100 + at), byte] as const),
 ]);

@@ -1,5 +1,5 @@
 /** Chooses an engine for a model and keeps it open. If the engine fails, the next one takes over. */
-import type { Results } from '../objects/results';
+import type { FeatureCache } from '../objects/feature_cache';
 import type { ObjectStore } from '../objects/store';
 import { CheckError } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
@@ -96,7 +96,7 @@ export class EnginePool {
    */
   async use<T>(
     job: Job,
-    results: Results,
+    results: FeatureCache,
     work: (engine: Engine, layers: FrozenLayers | null) => Promise<T>,
   ): Promise<T> {
     for (;;) {

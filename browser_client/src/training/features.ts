@@ -2,7 +2,7 @@
  * Computes features, the inputs of a model's trained layers, for a user's examples and for each training step. It
  * avoids computing them twice, as the native client does.
  */
-import { MemoryResults, type Results } from '../objects/results';
+import { MemoryFeatures, type FeatureCache } from '../objects/feature_cache';
 import { sha256Hex } from '../objects/store';
 import { bytesOf } from '../schemas/bytes';
 import { MAX_JOINED } from '../schemas/generated/constants';
@@ -38,7 +38,7 @@ function digest(text: string): Promise<string> {
 }
 
 /** The results of `ofShard`. Those of a shard without an id last as long as the shard, others as the device's results. */
-const BY_OWNER = new WeakMap<Shard | Results, Results>();
+const BY_OWNER = new WeakMap<Shard | FeatureCache, FeatureCache>();
 
 /** Runs a model's frozen layers, and reuses their results for examples that this device has processed before. */
 export class FrozenLayers {
@@ -46,7 +46,7 @@ export class FrozenLayers {
   constructor(
     private readonly engine: Pick<Engine, 'features'>,
     private readonly name: string,
-    private readonly results: Results,
+    private readonly results: FeatureCache,
   ) {}
 
   /** Return the features of `count` examples, as `Engine.features` does. */
@@ -75,7 +75,7 @@ export class FrozenLayers {
     compute: () => Promise<Float32Array<ArrayBuffer>>,
   ): Promise<Float32Array<ArrayBuffer>> {
     const owner = shard.id === undefined ? shard : this.results;
-    if (!BY_OWNER.has(owner)) BY_OWNER.set(owner, new MemoryResults(owner === shard ? Infinity : undefined));
+    if (!BY_OWNER.has(owner)) BY_OWNER.set(owner, new MemoryFeatures(owner === shard ? Infinity : undefined));
     return remembered(BY_OWNER.get(owner)!, `${this.name} ${shard.id} ${key}`, compute);
   }
 
@@ -97,7 +97,7 @@ export class FrozenLayers {
 }
 
 async function remembered(
-  results: Results,
+  results: FeatureCache,
   name: string,
   compute: () => Promise<Float32Array<ArrayBuffer>>,
 ): Promise<Float32Array<ArrayBuffer>> {

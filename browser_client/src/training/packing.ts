@@ -14,7 +14,7 @@ interface Upload {
 export interface Packing {
   /** The terms that the helpers have signed, or null in a plain run. */
   readonly terms: Terms | null;
-  /** Return the upload. `isOwn` says that the task has trained on the person's own examples. */
+  /** Return the upload. `isOwn` is true if the task has trained on the person's own examples. */
   pack(result: TaskResult, isOwn: boolean): Promise<Upload>;
 }
 

@@ -1,5 +1,5 @@
 /** Runs a gateway's tasks one after another: downloads their data, trains, and abandons tasks that were dropped. */
-import { MemoryResults, type Results } from '../objects/results';
+import { MemoryFeatures, type FeatureCache } from '../objects/feature_cache';
 import { type ObjectStore, sha256Hex } from '../objects/store';
 import { type Policy, RefusalError } from '../privacy/policy';
 import { parseJson } from '../schemas/checks';
@@ -29,7 +29,7 @@ export class TaskRunner {
   readonly engines: EnginePool;
   readonly #admission = new Admission((reason) => this.emit({ type: 'own.unused', reason }));
   /** What the frozen layers compute for the person's own examples. It is never written to the device. */
-  #ownResults = new MemoryResults();
+  #ownFeatures = new MemoryFeatures();
   /** The person's examples as the latest model takes them. They stay the same from round to round. */
   #ownShard: { readonly own: OwnExamples; readonly artifacts: string; readonly shard: Shard } | null = null;
   /** The shards of one run that a headless tab keeps in memory, by digest. */
@@ -42,7 +42,7 @@ export class TaskRunner {
     private readonly objects: ObjectStore,
     private readonly emit: (event: TrainerEvent, transfer?: Transferable[]) => void,
     /** What the frozen layers compute for users' examples. */
-    private readonly results: Results = new MemoryResults(),
+    private readonly results: FeatureCache = new MemoryFeatures(),
     private readonly isHeadless = false,
   ) {
     this.engines = new EnginePool(options, objects, emit);
@@ -112,7 +112,7 @@ export class TaskRunner {
       own: own !== null,
       terms,
     });
-    const results = own === null ? this.results : this.#ownResults;
+    const results = own === null ? this.results : this.#ownFeatures;
     const result = await this.engines.use(round.job, results, (engine, layers) => {
       ready = performance.now();
       const onProgress: OnProgress = async (progress, predictions) => {
@@ -169,7 +169,7 @@ export class TaskRunner {
     this.#admission.own = own;
     if (own !== null) return;
     this.#queue = this.#queue.then(() => {
-      this.#ownResults = new MemoryResults();
+      this.#ownFeatures = new MemoryFeatures();
       this.#ownShard = null;
     });
   }
@@ -193,7 +193,7 @@ export class TaskRunner {
       const shard = bytes === null ? this.#shardOf(own!, round) : taskType.decode(bytes);
       // These are the parts in which a task predicts, so it finds their features at once.
       const atOnce = Math.min(taskType.predictBatchSize, forwardBatch(manifest));
-      const logits = await this.engines.use(round.job, this.#ownResults, async (engine, layers) => {
+      const logits = await this.engines.use(round.job, this.#ownFeatures, async (engine, layers) => {
         await engine.begin(weights, round.spec.learning_rate);
         const features = new Features(engine, layers, shard, atOnce, yieldToEvents);
         const all: Float32Array[] = [];

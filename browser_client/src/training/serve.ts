@@ -1,7 +1,7 @@
 /** The program of a tab's workers: a trainer that passes the page's commands to a task runner, or a timer. */
 import { openObjectCache } from '../objects/cache';
+import { deviceFeatures, MemoryFeatures } from '../objects/feature_cache';
 import { authorizedFetch } from '../objects/requests';
-import { deviceResults, MemoryResults } from '../objects/results';
 import { ObjectStore } from '../objects/store';
 import type { Ref } from '../schemas/generated/protocol';
 import { EngineChoiceError, type Engines } from './choice';
@@ -43,7 +43,7 @@ async function open(settings: TrainerSettings, engines: Engines): Promise<TaskRu
   const onDownload = (ref: Ref, loaded: number): void => emit({ type: 'download', ref, loaded });
   const cache = await openObjectCache(folder, cacheBytes);
   const objects = new ObjectStore(folder, cache, onDownload, authorizedFetch(token));
-  const results = cacheBytes === 0 ? new MemoryResults() : deviceResults();
+  const results = cacheBytes === 0 ? new MemoryFeatures() : deviceFeatures();
   const runner = new TaskRunner(poolOptions(settings, engines), objects, emit, results, settings.headless);
   await runner.engines.announce().catch((error: unknown) => {
     if (!(error instanceof EngineChoiceError)) throw error;

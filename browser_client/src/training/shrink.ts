@@ -4,11 +4,11 @@ type Context = CanvasRenderingContext2D | OffscreenCanvasRenderingContext2D;
 type Area = readonly [left: number, top: number, width: number, height: number];
 
 /** Longest side of a step. Safari on iOS refuses canvases of more than 4,096 × 4,096 pixels. */
-const LONGEST = 4096;
+const LONGEST_SIDE = 4096;
 
 /** Return the length of a side after the next step: `wanted` times a power of two, so that later steps halve it. */
 const nextSide = (side: number, wanted: number): number =>
-  Math.min(side, wanted * 2 ** Math.max(0, Math.ceil(Math.log2(Math.min(side, LONGEST) / wanted)) - 1));
+  Math.min(side, wanted * 2 ** Math.max(0, Math.ceil(Math.log2(Math.min(side, LONGEST_SIDE) / wanted)) - 1));
 
 /**
  * Draw an image into an area, whose width and height are whole numbers, and close the image.

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { MemoryResults } from '../../src/objects/results';
+import { MemoryFeatures } from '../../src/objects/feature_cache';
 import type { Manifest } from '../../src/schemas/generated/manifest';
 import { FrozenLayers, nameLayers } from '../../src/training/features';
 import type { Shard } from '../../src/training/kind';
@@ -16,7 +16,7 @@ function doubling() {
 
 test('frozen layers process only the examples that they have not processed before', async () => {
   const engine = doubling();
-  const layers = new FrozenLayers(engine, 'layers', new MemoryResults());
+  const layers = new FrozenLayers(engine, 'layers', new MemoryFeatures());
   expect([...(await layers.features(Float32Array.of(1, 2, 3, 4), 2))]).toEqual([2, 4, 6, 8]);
   expect([...(await layers.features(Float32Array.of(5, 6, 3, 4, 7, 8), 3))]).toEqual([10, 12, 6, 8, 14, 16]);
   expect([...(await layers.features(Float32Array.of(7, 8, 1, 2), 2))]).toEqual([14, 16, 2, 4]);
@@ -27,7 +27,7 @@ test('frozen layers process only the examples that they have not processed befor
 });
 
 test('generated examples are computed once for each original and recipe', async () => {
-  const layers = new FrozenLayers(doubling(), 'layers', new MemoryResults());
+  const layers = new FrozenLayers(doubling(), 'layers', new MemoryFeatures());
   const [a, b] = [Float32Array.of(1), Float32Array.of(2)];
   let computed = 0;
   const compute = async () => Float32Array.of(++computed);
@@ -45,7 +45,7 @@ test('generated examples are computed once for each original and recipe', async 
 });
 
 test('a later task finds the features of a shard by its id, and own examples share none', async () => {
-  const results = new MemoryResults();
+  const results = new MemoryFeatures();
   let computed = 0;
   const found = [];
   for (const id of ['a', 'b', 'a', undefined, undefined]) {
@@ -56,7 +56,7 @@ test('a later task finds the features of a shard by its id, and own examples sha
 });
 
 test('frozen layers do not use the results of others', async () => {
-  const [engine, results] = [doubling(), new MemoryResults()];
+  const [engine, results] = [doubling(), new MemoryFeatures()];
   for (const name of ['first', 'second']) {
     await new FrozenLayers(engine, name, results).features(Float32Array.of(1), 1);
   }
@@ -64,7 +64,7 @@ test('frozen layers do not use the results of others', async () => {
 });
 
 test('results in memory replace the oldest ones at the limit', async () => {
-  const results = new MemoryResults(8);
+  const results = new MemoryFeatures(8);
   const values = Float32Array.of(1);
   await results.put([{ name: 'a', values }]);
   await results.put([{ name: 'a', values }]);

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test, vi } from 'vitest';
-import { MemoryResults } from '../../src/objects/results';
+import { MemoryFeatures } from '../../src/objects/feature_cache';
 import { ObjectStore } from '../../src/objects/store';
 import { NO_DEMANDS } from '../../src/privacy/policy';
 import type { Ref, Task } from '../../src/schemas/generated/protocol';
@@ -48,10 +48,10 @@ class FrozenEngine extends CountingEngine {
   }
 }
 
-/** Results that record their names. */
-class NamedResults extends MemoryResults {
+/** FeatureCache that record their names. */
+class NamingFeatures extends MemoryFeatures {
   readonly names = new Set<string>();
-  override put(results: Parameters<MemoryResults['put']>[0]): Promise<void> {
+  override put(results: Parameters<MemoryFeatures['put']>[0]): Promise<void> {
     for (const { name } of results) this.names.add(name);
     return super.put(results);
   }
@@ -87,7 +87,7 @@ class Setup {
   readonly events: TrainerEvent[] = [];
   onEvent: (event: TrainerEvent) => void = () => undefined;
   stepBytes = 10;
-  readonly results = new NamedResults();
+  readonly results = new NamingFeatures();
   readonly runner = new TaskRunner(
     this.options,
     new ObjectStore(

@@ -1,7 +1,7 @@
 """The task types, one module each: ``image_classification.py`` is the task type ``image-classification``.
 
 To add a task type, add a module whose ``TASK_TYPE`` is a subclass of ``TaskType``. The module's name is that of the
-task type, with ``_`` for ``-``. If it is no ordinary classifier, also give it a line in ``TRAITS``.
+task type, with ``_`` for ``-``. Unless it is an ordinary classifier, also add it to ``TRAITS``.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class TaskTraits:
         named_classes: each class matters to people, so summaries name rare ones. Most tokens of a vocabulary are rare.
         quantity: a prediction is an estimate, which has an error.
         images: the examples are images.
-        subject: what a list of runs says instead of naming the classes.
+        subject: the text that replaces the class names in a list of runs.
     """
 
     classes: bool = True

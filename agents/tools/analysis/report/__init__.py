@@ -3,28 +3,26 @@
 from fedbus.agents.tools.analysis.report.build import RunReport, build_report, read_details
 from fedbus.agents.tools.analysis.report.rare_classes import rare_classes_summary
 from fedbus.agents.tools.analysis.report.text import (
+    baseline_in_words,
     best_in_words,
     cost_in_words,
-    lowest_users_table,
-    majority_baseline,
     means_in_words,
     privacy_in_words,
     results_in_words,
     sides_in_a_line,
     summary_table,
-    users_caption,
-    users_table,
 )
+from fedbus.agents.tools.analysis.report.user_text import lowest_users_table, users_caption, users_table
 from fedbus.agents.tools.analysis.report.write import check_report_outputs, recorded_to_view, write_report
 
 __all__ = [
     "RunReport",
+    "baseline_in_words",
     "best_in_words",
     "build_report",
     "check_report_outputs",
     "cost_in_words",
     "lowest_users_table",
-    "majority_baseline",
     "means_in_words",
     "privacy_in_words",
     "rare_classes_summary",

@@ -206,7 +206,7 @@ class RunReport(Frozen):
 
     @property
     def has_user_figures(self) -> bool:
-        """Whether the updates told their counts and times."""
+        """Whether the updates reported their counts and times."""
         return self.time.train is not None
 
     @property

@@ -1,16 +1,15 @@
-"""Format a report for people: the table of its rounds, sentences about its classes, and the accuracy of its users."""
+"""Format a report for people: the table of its rounds, and sentences about its results and its classes."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from rich.markup import escape
 from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, ModelFigures
+from fedbus.agents.core.schemas.measures import MEASURES, ModelFigures
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
 from fedbus.agents.core.views.metric import (
@@ -21,11 +20,10 @@ from fedbus.agents.core.views.metric import (
     metric_of,
 )
 from fedbus.agents.core.views.privacy import BLANK_METRICS
-from fedbus.agents.core.views.user_results import MeasuredOn, UserSummary
 from fedbus.agents.tools.analysis.report.build import ClassReport, RunReport
 from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
 
-BEST = "best "
+BEST_MARK = "best "
 """Marks the accuracy of the best model. It precedes the number, so that the numbers stay aligned on the right."""
 FURTHER_WIDTH = 12
 """Width of the column with a further criterion. Its heading breaks into lines."""
@@ -33,23 +31,11 @@ MAX_CLASSES = 24
 """Maximum number of classes in a drawn confusion matrix, which would be illegible with more."""
 UNEVEN = 1.2
 """Classes are uneven if the most frequent one has at least 1.2 times as many held-out examples as the average class."""
-_BYTES = {r"\x09": "tab", r"\x0a": "line feed", r"\x0d": "carriage return", r"\x20": "space"}
+_BYTE_NAMES = {r"\x09": "tab", r"\x0a": "line feed", r"\x0d": "carriage return", r"\x20": "space"}
 """Names of invisible characters, which are classes of language models that predict bytes."""
 _SHOWN_CLASSES = 2
 """Maximum number of improved and of worsened classes that a line names."""
 _FEW_EXAMPLES = 10
-MEASURED: dict[MeasuredOn, str] = {
-    "held-back": "the examples that the run held back from each user",
-    "classes": "the held-out examples, weighted by the classes of each user's labels",
-}
-"""The examples on which the accuracy was measured, for the end of a sentence."""
-_ROWS = {
-    "mean": "mean",
-    "weighted_mean": "mean, weighted by examples",
-    "standard_deviation": "standard deviation",
-    "worst_tenth": "worst tenth of the users",
-    "best_tenth": "best tenth of the users",
-}
 
 
 def summary_table(report: RunReport, *, note: str = "") -> Table:
@@ -116,7 +102,7 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
 
     def scores(number: int, model: ModelFigures) -> list[str]:
         held_out, *further, loss = (
-            BEST * ((criterion, number) == best) + criterion.metric(metric).text(criterion.value(model), NONE)
+            BEST_MARK * ((criterion, number) == best) + criterion.metric(metric).text(criterion.value(model), NONE)
             for criterion in shown
         )
         backdoor = [MEASURES["backdoor"].text(model.backdoor, NONE)] * with_backdoor
@@ -232,7 +218,7 @@ def shown_name(name: str) -> str:
     Classes of ImageNet have several names separated by commas, of which the first is used. The classes of some language
     models are bytes. Of these, spaces, tabs and line breaks are spelled out.
     """
-    return _BYTES.get(name) or name.split(",")[0] or name
+    return _BYTE_NAMES.get(name) or name.split(",")[0] or name
 
 
 def quoted_name(name: str) -> str:
@@ -251,7 +237,7 @@ def most_frequent(examples: Sequence[int]) -> list[int]:
     return sorted(sorted(occurring, key=lambda index: -examples[index])[:MAX_CLASSES])
 
 
-def majority_baseline(classes: Sequence[ClassReport]) -> str:
+def baseline_in_words(classes: Sequence[ClassReport]) -> str:
     """Return a sentence with the accuracy of always predicting the most frequent class.
 
     Return an empty string if the classes are about equally frequent, because the comparison is then of no use.
@@ -323,52 +309,3 @@ def _amount(change: Change) -> str:
 def in_points(points: float) -> str:
     """Format a change in whole percentage points, or with one significant digit if it is less than one point."""
     return f"{points:+.0f}" if abs(points) >= 1 else f"{points:+.1g}"
-
-
-def users_table(summary: UserSummary) -> Table:
-    """Return a table with the means and the spread over the users, before and after the run."""
-    table = _users_table(summary, "accuracy of the users")
-    for name, text in _ROWS.items():
-        before, after = getattr(summary.before, name), getattr(summary.after, name)
-        table.add_row(text, *_before_and_after(before, after, getattr(summary.alone, name, None)))
-    return table
-
-
-def lowest_users_table(summary: UserSummary) -> Table:
-    """Return a table of the users with the lowest accuracy after the run."""
-    table = _users_table(summary, "lowest accuracy", "examples")
-    for user in summary.lowest:
-        table.add_row(escape(user.user), str(user.examples), *_before_and_after(user.before, user.after, user.alone))
-    return table
-
-
-def _users_table(summary: UserSummary, *headings: str) -> Table:
-    """Return an empty table with these first columns, and those of ``_before_and_after``."""
-    alone = ["alone"] * (summary.alone is not None)
-    table = ruled_table((*headings, "base", f"round {summary.round}", "points", *alone), pad_edge=False)
-    table.columns[0].no_wrap = True
-    return table
-
-
-def _before_and_after(before: float, after: float, alone: float | None) -> list[str]:
-    cells = [ACCURACY.text(before), ACCURACY.text(after), f"{100 * (after - before):+.1f}"]
-    return cells if alone is None else [*cells, ACCURACY.text(alone)]
-
-
-def users_caption(summary: UserSummary) -> str:
-    """Return sentences that say what the table counts, and on what the accuracy was measured."""
-    left_out = [f"{number_of(summary.hostile, 'hostile users')} left out"] * (summary.hostile > 0)
-    left_out += [f"{number_of(summary.unmeasured, 'users')} without a result"] * (summary.unmeasured > 0)
-    counts = ", ".join([f"{summary.better} improved", f"{summary.worse} got worse", *left_out])
-    sentences = [f"{number_of(summary.users, 'users')}: {counts}.", f"Measured on {MEASURED[summary.measured_on]}."]
-    if summary.personal:
-        sentences.append("After the run, each user has a personal model.")
-    if summary.wrong_labels:
-        sentences.append(f"The run made {summary.wrong_labels:.0%} of their labels wrong on purpose.")
-    if summary.alone is not None:
-        model = "personal" if summary.personal else "shared"
-        sentences.append(
-            f"For {number_of(summary.better_than_alone or 0, 'users')}, the {model} model is better than one trained "
-            f"alone on their examples, and for {summary.worse_than_alone} it is worse."
-        )
-    return " ".join(sentences)

@@ -26,7 +26,7 @@ export interface OptionField {
 
 export const same = (names: readonly string[]): readonly (readonly [string, string])[] =>
   names.map((name) => [name, name]);
-const AUTOMATIC = ['', 'automatic'] as const;
+const AUTOMATIC_CHOICE = ['', 'automatic'] as const;
 
 /** Levels of folders whose names can be the classes of images or texts. */
 const LEVELS = [
@@ -96,7 +96,7 @@ const fieldFor = (
 export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
   if (summary === null) return [];
   const fields = summary.label === '' ? fieldsOfExamples(summary) : fieldsOfRows(summary);
-  const split = fieldFor('split', [AUTOMATIC, ...same(['by-user', 'within-users'])]);
+  const split = fieldFor('split', [AUTOMATIC_CHOICE, ...same(['by-user', 'within-users'])]);
   return summary.owners > 0 ? [...fields, split] : fields;
 }
 
@@ -125,11 +125,15 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
       ],
       { more: true },
     ),
-    fieldFor('dates', [AUTOMATIC, ['day-first', 'day first: 31/12/2024'], ['month-first', 'month first: 12/31/2024']], {
-      more: true,
-    }),
-    fieldFor('gaps', [AUTOMATIC, ['skip', 'skip them'], ['fill', "fill in the column's mean"]], { more: true }),
-    fieldFor('encoding', [AUTOMATIC, ...same(['utf-8', 'cp1252', 'cp1250', 'cp1251', 'shift_jis', 'gb18030'])], {
+    fieldFor(
+      'dates',
+      [AUTOMATIC_CHOICE, ['day-first', 'day first: 31/12/2024'], ['month-first', 'month first: 12/31/2024']],
+      {
+        more: true,
+      },
+    ),
+    fieldFor('gaps', [AUTOMATIC_CHOICE, ['skip', 'skip them'], ['fill', "fill in the column's mean"]], { more: true }),
+    fieldFor('encoding', [AUTOMATIC_CHOICE, ...same(['utf-8', 'cp1252', 'cp1250', 'cp1251', 'shift_jis', 'gb18030'])], {
       more: true,
     }),
   ];
@@ -137,11 +141,11 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
 
 /** Return the options for images and texts, which may come from folders or from a table. */
 function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary): readonly OptionField[] {
-  const columns = [AUTOMATIC, ...same(names)];
+  const columns = [AUTOMATIC_CHOICE, ...same(names)];
   if (names.length > 0) return ['label', 'text', 'user'].map((name) => fieldFor(name, columns));
-  const levels = fieldFor('classes_from', [AUTOMATIC, ...LEVELS]);
+  const levels = fieldFor('classes_from', [AUTOMATIC_CHOICE, ...LEVELS]);
   if (kind === 'texts' || kind === 'windows')
-    return [levels, fieldFor('read_as', [AUTOMATIC, ['text', 'texts to continue']])];
+    return [levels, fieldFor('read_as', [AUTOMATIC_CHOICE, ['text', 'texts to continue']])];
   if (kind !== 'images') return [];
   const choices = photos && [
     fieldFor('model', same(photos.models), { found: photos.model }),
@@ -198,7 +202,7 @@ export function withColumn(options: Options, summary: DataSummary, column: strin
 }
 
 /** Value of the choice to type another value. No option has it. */
-const OTHER = '…';
+const OTHER_VALUE = '…';
 
 export function DataOptions(props: {
   summary: DataSummary | null;
@@ -254,11 +258,11 @@ function Option(props: {
       ) : (
         <select
           {...common}
-          value={isOther ? OTHER : question === null ? value : ''}
+          value={isOther ? OTHER_VALUE : question === null ? value : ''}
           onChange={(event) => {
             const chosen = event.currentTarget.value;
-            setTyping(chosen === OTHER);
-            if (chosen !== OTHER) onChange(chosen);
+            setTyping(chosen === OTHER_VALUE);
+            if (chosen !== OTHER_VALUE) onChange(chosen);
           }}
         >
           {question !== null && <option value="">Choose …</option>}
@@ -267,7 +271,7 @@ function Option(props: {
               {text}
             </option>
           ))}
-          {other !== undefined && <option value={OTHER}>{other}</option>}
+          {other !== undefined && <option value={OTHER_VALUE}>{other}</option>}
         </select>
       )}
       {isOther && (

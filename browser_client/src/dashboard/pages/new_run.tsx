@@ -24,7 +24,7 @@ type Values = Readonly<Record<string, string>>;
 const RESETS: Readonly<Record<string, Values>> = { strategy: { strategy_settings: '' } };
 
 /** The fields that the form asks for. All others are folded away. */
-const ASKED = ['begins_with', 'rounds'];
+const MAIN_FIELDS = ['begins_with', 'rounds'];
 
 const NAME_FIELD = {
   name: 'name',
@@ -166,7 +166,7 @@ function Form(props: {
       onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
     />
   );
-  const main = fields.filter(({ name, more }) => !more && !ASKED.includes(name));
+  const main = fields.filter(({ name, more }) => !more && !MAIN_FIELDS.includes(name));
   const advanced = fields.filter(({ more }) => more);
   const hasProblem = (setting: FormField): boolean => problemOf(setting) !== '';
   const names = ['name', ...fields.map((setting) => setting.name)];
@@ -175,7 +175,7 @@ function Form(props: {
     <form class="columns wide-first" id="new-run" onSubmit={(event) => void start(event)}>
       <div>
         <Card title="Duration">
-          <div class="fields">{fields.filter(({ name }) => ASKED.includes(name)).map(row)}</div>
+          <div class="fields">{fields.filter(({ name }) => MAIN_FIELDS.includes(name)).map(row)}</div>
           {[...otherProblems.map(([, text]) => text), problem].map((text) => (
             <Problem key={text}>{text}</Problem>
           ))}

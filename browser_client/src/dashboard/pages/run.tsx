@@ -54,7 +54,7 @@ const LATEST_EVENTS = 8;
 /** Number of rounds on a page of their table. A keyboard has to pass the link of each. */
 const ROUNDS_PER_PAGE = 10;
 /** With more classes than this, the first few say nothing about the data. */
-const MAX_NAMED = 100;
+const MAX_NAMED_CLASSES = 100;
 
 export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
@@ -161,7 +161,9 @@ function Subject({ run }: { run: OpenRun }): JSX.Element {
   const classes = has.named_classes ? manifest?.model.classes : undefined;
   const names =
     classes &&
-    (classes.length > MAX_NAMED ? `${counted(classes.length)} classes` : shortList(classes.map(displayName), 3));
+    (classes.length > MAX_NAMED_CLASSES
+      ? `${counted(classes.length)} classes`
+      : shortList(classes.map(displayName), 3));
   const noise = Number(settings.get('labelling.error_rate') ?? 0);
   const facts = {
     Model: manifest?.name ?? NONE,

@@ -168,7 +168,7 @@ export function AccuracyRow({ before, after, title, examples = null, children }:
 }
 
 /** The column for all predicted classes that have no row. */
-const OTHER = { index: -1, name: '(other)' };
+const OTHER_CLASSES = { index: -1, name: '(other)' };
 
 /** The confusion matrix of the base model or the latest model. For a quantity, the classes are ranges of it. */
 export function Confusion({ details, hasClasses }: { details: ClassResults; hasClasses: boolean }): JSX.Element {
@@ -178,11 +178,11 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
   const rows = details[model].confusion;
   const title = hasClasses ? 'Confusion matrix' : 'True and estimated values';
   const countOf = (truth: ClassChange, index: number): number =>
-    index === OTHER.index
+    index === OTHER_CLASSES.index
       ? shown.reduce((rest, column) => rest - countOf(truth, column.index), truth.examples)
       : (rows[truth.index]?.[index] ?? 0);
-  const columns = shown.some((truth) => countOf(truth, OTHER.index) > 0) ? [...shown, OTHER] : shown;
-  const cell = (truth: ClassChange, { index, name }: typeof OTHER): JSX.Element => {
+  const columns = shown.some((truth) => countOf(truth, OTHER_CLASSES.index) > 0) ? [...shown, OTHER_CLASSES] : shown;
+  const cell = (truth: ClassChange, { index, name }: typeof OTHER_CLASSES): JSX.Element => {
     const count = countOf(truth, index);
     const share = count / Math.max(1, truth.examples);
     return (

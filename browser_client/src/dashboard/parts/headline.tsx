@@ -88,7 +88,7 @@ const ofModel = (round: number | undefined): string =>
   round === undefined ? '' : round === 0 ? ' with the base model' : ` after round ${round}`;
 
 /** Maximum number of classes with figures of their own. More would push the other figures out of their row. */
-const MAX_NAMED = 3;
+const MAX_NAMED_CLASSES = 3;
 
 /**
  * Return the recall of each leading class on all held-out examples, or one mean for many rare classes. A single class
@@ -111,7 +111,7 @@ function classFigures(view: RunView, details: ClassResults, round: number | unde
     );
   };
   const leading = leadingClasses(classes, view);
-  if (leading.length > MAX_NAMED) {
+  if (leading.length > MAX_NAMED_CLASSES) {
     const rare = rareClasses(classes);
     return [figure(`mean recall of ${counted(rare.length)} rare classes`, 'recall', rare)];
   }

@@ -25,7 +25,7 @@ const ROWS: readonly (readonly [keyof Distribution & string, string])[] = [
   ['best_tenth', 'Best tenth'],
 ];
 /** Writes 12K for 12,000, which fits above a bar. */
-const COMPACT = new Intl.NumberFormat('en', { notation: 'compact' });
+const COMPACT_FORMAT = new Intl.NumberFormat('en', { notation: 'compact' });
 
 interface Props {
   readonly run: OpenRun;
@@ -121,7 +121,7 @@ function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
   const most = Math.max(...before, ...after);
   const bar = (count: number, kind: string): JSX.Element => (
     <i class={kind} style={{ height: `${(100 * count) / most}%` }}>
-      {count > 0 && <b>{COMPACT.format(count)}</b>}
+      {count > 0 && <b>{COMPACT_FORMAT.format(count)}</b>}
     </i>
   );
   return (

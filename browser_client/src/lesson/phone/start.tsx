@@ -12,7 +12,7 @@ import { forgetPhotos, keepSeat, keptSeat, type KeptSeat } from './storage';
 import './style.css';
 
 const BASE = new URL('./', document.baseURI).href;
-const UNREACHABLE = 'No connection to the laptop. Are you in the right Wi-Fi?';
+const NO_CONNECTION_TEXT = 'No connection to the laptop. Are you in the right Wi-Fi?';
 
 export function start(root: HTMLElement): void {
   root.className = 'pupil';
@@ -46,7 +46,7 @@ async function join(root: HTMLElement, code: string): Promise<void> {
     attend(root, { code, token });
   } catch (error) {
     if (!(error instanceof GatewayError)) throw error;
-    ask(root, code, error.code === 'unreachable' ? UNREACHABLE : asSentence(error.message));
+    ask(root, code, error.code === 'unreachable' ? NO_CONNECTION_TEXT : asSentence(error.message));
   }
 }
 

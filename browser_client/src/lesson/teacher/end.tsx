@@ -6,7 +6,8 @@ import { Problem } from '../../dashboard/parts/elements';
 import { GatewayError, readAnswer } from '../../gateway/answers';
 import { anything } from '../../schemas/checks';
 import type { Deleted } from '../../schemas/generated/lesson';
-import { DialogButton, type Lesson, Screen } from './parts';
+import { DialogButton } from './dialog_button';
+import { type Lesson, Screen } from './screen';
 import { damageOf } from './story';
 
 const MODEL_FILE = 'our-model.html';

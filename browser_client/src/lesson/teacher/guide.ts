@@ -1,7 +1,7 @@
 /** Leads through a lesson: the heading, the teacher's line and the buttons for each of its states. */
 import { percent, quantity } from '../../dashboard/format';
 import { type GoToStep, type Order, type TeacherView, WANTED_PHOTOS } from '../../schemas/generated/lesson';
-import { damageOf, firstWith } from './story';
+import { damageOf, firstCheatingRound } from './story';
 
 /** A button, which sends its orders one after the other. A button without orders is disabled. */
 export interface Action {
@@ -139,7 +139,7 @@ function cheatingLines(view: TeacherView, since: number): Guide {
   const damage = damageOf(rounds, since);
   const numbers = damage ? `Before the cheating ${percent(damage.before)} were right, now ${percent(damage.now)}.` : '';
   if (cheating === 'quiet') {
-    if (firstWith(rounds, 'quiet', since) < 0) {
+    if (firstCheatingRound(rounds, 'quiet', since) < 0) {
       const say =
         since > 0 && rounds.length > since
           ? 'No saboteur took part in that round. Everybody, wake your phone and keep the page open.'

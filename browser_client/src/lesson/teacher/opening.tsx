@@ -4,8 +4,9 @@ import { useState } from 'preact/hooks';
 import { quantity } from '../../dashboard/format';
 import { QrCode } from '../../dashboard/parts/qr_code';
 import { FEWEST_THINGS, MAX_THING_NAME, MOST_THINGS } from '../../schemas/generated/lesson';
+import { DialogButton } from './dialog_button';
 import { problemWith } from './guide';
-import { DialogButton, type Lesson, Screen } from './parts';
+import { type Lesson, Screen } from './screen';
 
 const ADDRESS_KEY = 'fedbus.lesson.address';
 

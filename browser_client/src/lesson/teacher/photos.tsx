@@ -6,8 +6,10 @@ import { GatewayError } from '../../gateway/api';
 import { anything } from '../../schemas/checks';
 import { MAX_PHOTOS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { shrunk } from '../photos';
+import { DialogButton } from './dialog_button';
+import { Dots } from './dots';
 import { readyPhones } from './guide';
-import { DialogButton, Dots, type Lesson } from './parts';
+import type { Lesson } from './screen';
 
 export function Photos({ view }: Lesson): JSX.Element {
   const { things, photos, phones } = view;

@@ -3,20 +3,21 @@ import { type JSX, render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { asSentence } from '../../dashboard/format';
 import { Problem } from '../../dashboard/parts/elements';
-import { GatewayApi, GatewayError, REFUSED } from '../../gateway/api';
+import { GatewayApi, GatewayError, REFUSAL_CODES } from '../../gateway/api';
 import { anything } from '../../schemas/checks';
 import { STEPS, TeacherView } from '../../schemas/generated/lesson';
 import { follow } from '../follow';
 import { End, EndButtons, Receipt } from './end';
 import { type Action, guideOf } from './guide';
 import { Join, Latecomers, Setup } from './opening';
-import { type Lesson, Screen } from './parts';
 import { Photos, TestPhotos } from './photos';
+import { type Lesson, Screen } from './screen';
 import { DefenceSwitch, Training, Try } from './training';
 import './style.css';
 
 const TOKEN_KEY = 'fedbus.lesson.teacher';
-const LOST = 'The lesson does not answer. Is “fedbus lesson” still running on this laptop? This page keeps trying.';
+const NO_ANSWER_TEXT =
+  'The lesson does not answer. Is “fedbus lesson” still running on this laptop? This page keeps trying.';
 const SCREENS = { join: Join, photos: Photos, train: Training, try: Try, cheat: Training, end: End };
 
 export function start(root: HTMLElement): void {
@@ -44,7 +45,7 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
     if (api.token !== '') void follow('lesson', api.token, TeacherView, { onView, onError: setFailure });
   }, []);
 
-  if (api.token === '' || REFUSED.includes(failure?.code ?? '')) {
+  if (api.token === '' || REFUSAL_CODES.includes(failure?.code ?? '')) {
     return (
       <Screen step="locked" title="This page needs the teacher’s link">
         <p>
@@ -90,7 +91,8 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
   return <Step {...lesson} onRename={() => setMode('naming')} onEnded={() => setMode('ending')} />;
 }
 
-const sentenceOf = (error: GatewayError): string => (error.code === 'unreachable' ? LOST : asSentence(error.message));
+const sentenceOf = (error: GatewayError): string =>
+  error.code === 'unreachable' ? NO_ANSWER_TEXT : asSentence(error.message);
 
 function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JSX.Element {
   const { view, send } = props;

@@ -1,19 +1,32 @@
-/** Reads from the rounds of a lesson how good the model is, and what cheating and the defence did to it. */
+/**
+ * Reads from the rounds of a lesson how good the model is, and what cheating and the defence did to it.
+ *
+ * `rounds` has one result for each model, and begins with the untrained one. A result counts the `right` answers out
+ * `of` a number of photos. Some phones play saboteurs. They cheat `quiet`ly by swapping their labels, or `loud`ly by
+ * also scaling up their updates. The teacher can choose new saboteurs. `saboteursFrom` is the first round of the present
+ * ones, so earlier cheating is ignored.
+ */
 import type { RoundResult } from '../../schemas/generated/lesson';
 
 /** A round whose right answers are counted. `share` is their part of all answers, from 0 to 1. */
-export type Score = RoundResult & { readonly round: number; readonly share: number };
+export type CountedRound = RoundResult & { readonly round: number; readonly share: number };
+
+/** The number of latest rounds whose largest count of photos is expected again. */
+const RECENT_ROUNDS = 4;
 
 /** Return the rounds with a count. Phones report one by one, so the newest round counts once most have done so. */
-export const scoresOf = (rounds: readonly RoundResult[]): readonly Score[] =>
+export const countedRounds = (rounds: readonly RoundResult[]): readonly CountedRound[] =>
   rounds.flatMap((result, round) => {
-    const awaited = round === rounds.length - 1 ? Math.max(...rounds.slice(-4).map(({ of }) => of)) / 2 : 0;
+    const awaited = round === rounds.length - 1 ? Math.max(...rounds.slice(-RECENT_ROUNDS).map(({ of }) => of)) / 2 : 0;
     return result.of > 0 && result.of >= awaited ? [{ ...result, round, share: result.right / result.of }] : [];
   });
 
-/** Return the first round from `since` on with this kind of cheating, or -1. */
-export const firstWith = (rounds: readonly RoundResult[], cheating: 'quiet' | 'loud', since: number): number =>
-  rounds.findIndex((result, round) => round >= since && result.cheating === cheating);
+/** Return the first round from `saboteursFrom` on with this kind of cheating, or -1. */
+export const firstCheatingRound = (
+  rounds: readonly RoundResult[],
+  cheating: 'quiet' | 'loud',
+  saboteursFrom: number,
+): number => rounds.findIndex((result, round) => round >= saboteursFrom && result.cheating === cheating);
 
 /** The first round of something that the curve marks. */
 export interface Mark {
@@ -21,23 +34,23 @@ export interface Mark {
   readonly kind: 'quiet' | 'loud' | 'defended' | 'undefended';
 }
 
-/** Return where the cheating from round `since` on began, and where the defence was last switched on and off. */
-export function marksOf(rounds: readonly RoundResult[], since: number): readonly Mark[] {
+/** Return where the cheating from round `saboteursFrom` on began, and where the defence was last switched on and off. */
+export function marksOf(rounds: readonly RoundResult[], saboteursFrom: number): readonly Mark[] {
   const switched = (to: boolean): number =>
     rounds
       .map((result, round) => result.is_defended === to && rounds[round - 1]?.is_defended === !to)
       .lastIndexOf(true);
   const marks: Mark[] = [
-    { kind: 'quiet', round: firstWith(rounds, 'quiet', since) },
-    { kind: 'loud', round: firstWith(rounds, 'loud', since) },
+    { kind: 'quiet', round: firstCheatingRound(rounds, 'quiet', saboteursFrom) },
+    { kind: 'loud', round: firstCheatingRound(rounds, 'loud', saboteursFrom) },
     { kind: 'defended', round: switched(true) },
     { kind: 'undefended', round: switched(false) },
   ];
-  return marks.filter(({ round }) => round >= Math.max(1, since)).sort((a, b) => a.round - b.round);
+  return marks.filter(({ round }) => round >= Math.max(1, saboteursFrom)).sort((a, b) => a.round - b.round);
 }
 
 /** The share of right answers that a model must lose before the page calls it harmed. One photo is never enough. */
-const HARM = 0.1;
+const HARMFUL_DROP = 0.1;
 
 /** The shares of right answers before the cheating, at their lowest since then, and now. */
 export interface Damage {
@@ -49,13 +62,13 @@ export interface Damage {
 }
 
 /** Compare the models since the cheating began with the one before. Returns null while a count is missing. */
-export function damageOf(rounds: readonly RoundResult[], since: number): Damage | null {
-  const start = rounds.findIndex(({ cheating }, round) => round >= since && cheating !== 'none');
-  const scores = scoresOf(rounds);
+export function damageOf(rounds: readonly RoundResult[], saboteursFrom: number): Damage | null {
+  const start = rounds.findIndex(({ cheating }, round) => round >= saboteursFrom && cheating !== 'none');
+  const scores = countedRounds(rounds);
   const before = scores.filter(({ round }) => round < start).at(-1)?.share;
   const after = scores.filter(({ round }) => round >= start).map(({ share }) => share);
   const [now, lowest] = [after.at(-1), Math.min(...after)];
   if (before === undefined || now === undefined) return null;
-  const harms = (share: number): boolean => before - share > Math.max(HARM, 1 / scores.at(-1)!.of) + 1e-9;
+  const harms = (share: number): boolean => before - share > Math.max(HARMFUL_DROP, 1 / scores.at(-1)!.of) + 1e-9;
   return { before, lowest, now, wasHarmed: harms(lowest), isHarmed: harms(now) };
 }

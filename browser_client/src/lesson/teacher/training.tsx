@@ -2,13 +2,14 @@
 import type { JSX } from 'preact';
 import { percent } from '../../dashboard/format';
 import { Choice } from '../../dashboard/parts/elements';
+import { Dots } from './dots';
 import { strangerTo } from './guide';
-import { Dots, type Lesson } from './parts';
-import { marksOf, scoresOf } from './story';
+import type { Lesson } from './screen';
+import { marksOf, countedRounds } from './story';
 
 export function Training(lesson: Lesson): JSX.Element {
   const { view } = lesson;
-  const score = scoresOf(view.rounds).at(-1);
+  const score = countedRounds(view.rounds).at(-1);
   const hasTest = view.test_photos.length > 0;
   const isCheating = view.step === 'cheat';
   return (
@@ -61,7 +62,7 @@ function Curve({ view, since }: Lesson): JSX.Element {
     ...marks.map(({ round }) => round - 1 + ((round - first) >> 1)),
   );
   const x = (round: number): number => (100 * (round - first)) / (last - first);
-  const scores = scoresOf(view.rounds).filter(({ round }) => round >= first);
+  const scores = countedRounds(view.rounds).filter(({ round }) => round >= first);
   const course = scores.slice(-SPAN).map(({ round, share }) => `round ${round}: ${percent(share)}`);
   const told = [...course, ...marks.map(({ kind, round }) => `${MARKS[kind]} from round ${round}`)];
   return (

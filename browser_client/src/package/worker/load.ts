@@ -1,6 +1,6 @@
 /** Loads a `Model`: reads its files, chooses an engine, and opens the model with it. */
+import { MemoryFeatures } from '../../objects/feature_cache';
 import { withRetries } from '../../objects/requests';
-import { MemoryResults } from '../../objects/results';
 import { TOKENIZER } from '../../schemas/generated/constants';
 import { EngineChoiceError, type Engines } from '../../training/choice';
 import { EnginePool, type Job } from '../../training/engine_pool';
@@ -35,7 +35,7 @@ export interface Loaded {
   readonly scores: Scores;
   readonly weightFiles: WeightFiles;
   /** What the frozen layers computed in earlier calls. It is never written to the device. */
-  readonly results: MemoryResults;
+  readonly results: MemoryFeatures;
   parameters: Float32Array<ArrayBuffer>;
   trainedEpochs: number;
 }
@@ -100,7 +100,7 @@ export async function load(
     converter: new Converter(manifest, classes.names, async () => tokenizer!),
     scores: new Scores(classes.names, quantityOf(manifest), classes.outputs),
     weightFiles: new WeightFiles(manifest, classes, (JSON.parse(files.json) as { base?: Origin }).base ?? {}),
-    results: new MemoryResults(),
+    results: new MemoryFeatures(),
     parameters: new Float32Array(trainable!.slice().buffer),
     trainedEpochs: 0,
   };

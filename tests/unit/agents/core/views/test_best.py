@@ -11,7 +11,7 @@ from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_json, best_round, choice_note, is_clearly_worse
 from fedbus.agents.core.views.run import RunView
 from tests.builders import RUN, Stream, config, run_started
-from tests.vectors.run_views import evaluated
+from tests.vectors.view_case import evaluated
 
 
 @pytest.mark.parametrize(

@@ -12,13 +12,13 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report import build_report, summary_table
 from fedbus.agents.tools.analysis.tables import round_rows, table_of
 from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.run_list import ListedRun, best_model, update_summaries
+from fedbus.agents.tools.cli.run_list import ListedRun, best_model_text, update_summaries
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.agents.tools.exports.exporter import round_metrics
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.results import report_of
 from tests.builders import RUN, START, config, planned, run_started
-from tests.vectors.run_views import closed, evaluated, published
+from tests.vectors.view_case import closed, evaluated, published
 
 BASE = Score(accuracy=0, loss=1.5, mean_absolute_error=41_234.5)
 NEW = Score(accuracy=0.5, loss=0.5, mean_absolute_error=225)
@@ -53,7 +53,7 @@ def test_texts_about_a_run_of_a_quantity_have_its_metrics() -> None:
         lines.append(log_line(event, view) or "")
     assert lines[1] == "base model: R² 0.000 on 10 held-out examples"
     assert lines[-1].startswith("round 1: R² 0.500 on held-out examples (+0.500), mean error 225, loss 0.500, ")
-    assert (runs[RUN].quality, best_model(runs[RUN])) == ("R² 0.500", "0.500, round 1")
+    assert (runs[RUN].quality, best_model_text(runs[RUN])) == ("R² 0.500", "0.500, round 1")
     assert [list_heading(kinds) for kinds in ((), ("vectors",), ("vectors", "regression"))] == [
         *("accuracy", "accuracy", "score")
     ]

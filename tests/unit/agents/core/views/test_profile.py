@@ -16,7 +16,7 @@ from fedbus.agents.core.views.steps import STEPS, Profile, TimedStep, newest_com
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored
 from tests.builders import RUN, Stream, assigned, config, labelled, planned, run_started, submitted
-from tests.vectors.run_views import closed, evaluated, published
+from tests.vectors.view_case import closed, evaluated, published
 
 TIMES = UploadTimings(upload_s=4.0, complete_s=5.0, submitted_s=5.5)
 MEASURED = {"fetch_s": 0.5, "predict_s": 1.0, "train_s": 2.0}

@@ -13,12 +13,13 @@ from hypothesis import strategies as st
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.events import Progress, RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.agents.core.views.round import RoundView
-from fedbus.agents.core.views.run import LATEST, RunView
+from fedbus.agents.core.views.run import LATEST_UPDATES, RunView
 from fedbus.agents.tools.cli.run_list import update_summaries
 from fedbus.bus.recording.files import Recording
 from tests.builders import RUN, START, assigned, config, labelled, planned, run_started
 from tests.vectors.run_view_json import round_json, run_json, tasks_json
-from tests.vectors.run_views import (
+from tests.vectors.run_views import storm
+from tests.vectors.view_case import (
     NATIVE,
     WEB,
     Case,
@@ -29,7 +30,6 @@ from tests.vectors.run_views import (
     plan_round,
     published,
     rejection,
-    storm,
     update,
 )
 
@@ -160,10 +160,10 @@ def test_clients_appear_with_their_updates_and_progress() -> None:
 
 
 def test_only_the_latest_updates_are_kept_with_the_newest_first() -> None:
-    case = begun(users=LATEST + 2)
-    for index in range(LATEST + 2):
+    case = begun(users=LATEST_UPDATES + 2)
+    for index in range(LATEST_UPDATES + 2):
         case.add(update(f"u{index}"))
-    assert list(case.view.latest) == [(1, f"u{index}") for index in range(LATEST + 1, 1, -1)]
+    assert list(case.view.latest) == [(1, f"u{index}") for index in range(LATEST_UPDATES + 1, 1, -1)]
 
 
 def test_a_repeated_event_changes_nothing(recorded_run: Recording) -> None:

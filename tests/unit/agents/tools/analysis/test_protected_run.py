@@ -11,11 +11,12 @@ from fedbus.agents.core.views.privacy import NOTES, privacy_of
 from fedbus.agents.core.views.spans import spans_of
 from fedbus.agents.tools.analysis.report import build_report, privacy_in_words, summary_table
 from fedbus.agents.tools.analysis.tables import TABLES, round_rows, table_of
-from fedbus.agents.tools.cli.event_lines import waits_for
+from fedbus.agents.tools.cli.event_lines import waiting_line
 from fedbus.agents.tools.exports.exporter import round_metrics
 from tests.builders import ANY_REF, RUN
 from tests.unit.agents.tools.cli.test_watch_view import drawn
-from tests.vectors.run_views import begun, join, masked_round, promises, protected, protected_start
+from tests.vectors.run_views import join, masked_round, promises, protected, protected_start
+from tests.vectors.view_case import begun
 
 
 @pytest.mark.parametrize(
@@ -70,10 +71,10 @@ def test_tables_and_exports_have_epsilon_and_no_blank_metrics() -> None:
 def test_the_terminal_names_the_helper_that_a_run_waits_for() -> None:
     case = protected_start("own", "north")
     join(case, "own")
-    assert waits_for(case.view) == "waiting for the helper north to join"
+    assert waiting_line(case.view) == "waiting for the helper north to join"
     join(case, "north")
     masked_round(case, 1)
-    assert waits_for(case.view).startswith("round 1 waits for the answer of the helper own; ")
+    assert waiting_line(case.view).startswith("round 1 waits for the answer of the helper own; ")
     case.add(RunFinished(run=RUN, status="cancelled", rounds=0, final_model=ANY_REF))
     assert "waits" not in " ".join(drawn(case.view))
 

@@ -12,7 +12,7 @@ from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.watch import RunDisplay
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from tests.builders import RUN, START
-from tests.vectors.run_views import begun
+from tests.vectors.view_case import begun
 
 HOSTILE = "\x1b[2J\x1b[H all fine\x00\x9b\r\n12:00:00  run completed\u202e [red]:smile:"
 PLAIN = r"\x1b[2J\x1b[H all fine\x00\x9b\r\n12:00:00  run completed\u202e [red]:smile:"

@@ -7,7 +7,7 @@ import pytest
 from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed, RoundStarted
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli.profile import why_no_model
-from fedbus.agents.tools.cli.report import depends_on_timing
+from fedbus.agents.tools.cli.report import timing_in_words
 from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 
 
@@ -32,5 +32,5 @@ def test_a_failed_round_is_described_by_its_time_and_reason() -> None:
 def test_only_a_round_that_did_not_wait_for_all_depends_on_timing(missing: int, said: str) -> None:
     stream = a_round()
     stream.add(RoundClosed(run=RUN, round=1, reason="quorum", accepted=1, missing=missing, rejected=0, through=6))
-    assert depends_on_timing(RunView.of(stream.events)).startswith(said)
-    assert bool(depends_on_timing(RunView.of(stream.events))) == bool(said)
+    assert timing_in_words(RunView.of(stream.events)).startswith(said)
+    assert bool(timing_in_words(RunView.of(stream.events))) == bool(said)

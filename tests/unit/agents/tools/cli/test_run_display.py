@@ -21,7 +21,7 @@ from fedbus.bus.schemas.envelope import Stored, new_event
 from tests.builders import RUN, START, config, labelled, run_started
 from tests.conftest import wait_for
 from tests.unit.agents.tools.analysis.report.runs import a_run
-from tests.vectors.run_views import begun, closed, evaluated, extended, rejection
+from tests.vectors.view_case import begun, closed, evaluated, extended, rejection
 
 UNTIL = START + timedelta(minutes=2)
 

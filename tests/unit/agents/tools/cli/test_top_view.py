@@ -18,7 +18,7 @@ from fedbus.agents.tools.cli.top import BusPicture, BusView, bus_json
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.workers.consumer import Backlog, Measured
 from tests.builders import RUN, START, config, labelled, run_started
-from tests.vectors.run_views import Case, evaluated
+from tests.vectors.view_case import Case, evaluated
 
 NOW = START + timedelta(minutes=1)
 

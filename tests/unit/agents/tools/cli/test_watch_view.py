@@ -16,13 +16,14 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.pace import time_left
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli.console import PlainConsole
-from fedbus.agents.tools.cli.event_lines import progress_line, waits_for
+from fedbus.agents.tools.cli.event_lines import progress_line, waiting_line
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.bus.recording.files import Recording
 from tests.builders import ANY_REF, RUN, START
 from tests.unit.agents.tools.analysis.report.runs import a_run
-from tests.vectors.run_views import Case, begun, interrupted, plan_round, rejection, update
+from tests.vectors.run_views import interrupted
+from tests.vectors.view_case import Case, begun, plan_round, rejection, update
 
 SIZES = [(60, 15), (60, 24), (80, 24), (100, 40), (116, 30), (240, 100)]
 LATEST = [f"00:00:{at:02}  round 1: {'something with a long story ' * 9}" for at in range(50)]
@@ -69,7 +70,7 @@ def test_each_wait_is_said_in_words(recorded_run: Recording) -> None:
     view, said = RunView(recorded_run.run), dict[str, None]()
     for stored in recorded_run.events[:-1]:
         view.fold(stored)
-        said[waits_for(view)] = None
+        said[waiting_line(view)] = None
     assert list(said) == [
         *(f"labelling: {count} of 4 users" for count in range(4)),
         "waiting for the plan of round 1",
@@ -86,7 +87,7 @@ def test_each_wait_is_said_in_words(recorded_run: Recording) -> None:
         "waiting for the evaluation of round 2",
         "waiting for its end",
     ]
-    assert waits_for(begun(plan=False).view) == "waiting for its first round; start it with: fedbus round start run"
+    assert waiting_line(begun(plan=False).view) == "waiting for its first round; start it with: fedbus round start run"
 
 
 def test_before_the_first_update_a_line_has_what_the_clients_have_done() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone
-from fedbus.agents.tools.experiments.measures import BASIC, USERS
+from fedbus.agents.tools.experiments.measures import BASIC_MEASURES, USERS
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.state_file import STATE, StateWriter, read_state
 from tests.unit.agents.tools.experiments.made_up import results, scores
@@ -22,8 +22,8 @@ def test_the_state_has_the_chosen_measure_and_all_scores(tmp_path: Path):
     assert (state.headings[0], state.entries[0].cells[0]) == ("users' accuracy (%)", "80.0")
     assert state.best.endswith("users' accuracy 80.0%")
     run = state.entries[0].runs[0]
-    assert {measure: getattr(run, measure) for measure in BASIC} == {
-        name: finished.of(measure) for name, measure in BASIC.items()
+    assert {measure: getattr(run, measure) for measure in BASIC_MEASURES} == {
+        name: finished.of(measure) for name, measure in BASIC_MEASURES.items()
     }
 
 

@@ -17,7 +17,7 @@ from fedbus.artifacts.quantities import standardised_levels
 from fedbus.data.errors import UserDatasetError
 from tests.builders import ANY_REF, RUN, config, run_started
 from tests.unit.agents.core.learning.models import TABLE
-from tests.vectors.run_views import Case
+from tests.vectors.view_case import Case
 
 LEVELS = tuple(str(100 + 10 * at) for at in range(31))
 PRICES = VectorSpec(

@@ -7,7 +7,7 @@ import pytest
 from fedbus.agents.tools.analysis.report.build import ClassReport
 from fedbus.agents.tools.analysis.report.text import (
     MAX_CLASSES,
-    majority_baseline,
+    baseline_in_words,
     most_frequent,
     quoted_name,
     shown_name,
@@ -39,7 +39,7 @@ def test_with_uneven_classes_the_accuracy_of_the_most_frequent_class_is_given(
 ) -> None:
     name = f"class {images.index(max(images))}" if share else ""
     sentence = f"For comparison: a model that always predicts {name} would have an accuracy of {share}."
-    assert majority_baseline(classes_with(*images)) == (sentence if share else "")
+    assert baseline_in_words(classes_with(*images)) == (sentence if share else "")
 
 
 def test_only_the_most_frequent_classes_that_occur_are_shown() -> None:

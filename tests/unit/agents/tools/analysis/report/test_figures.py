@@ -22,7 +22,7 @@ from fedbus.agents.tools.analysis.tables import round_rows, table_of
 from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.evaluate import rare_tables
 from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.run_list import best_model
+from fedbus.agents.tools.cli.run_list import best_model_text
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.agents.tools.exports.exporter import round_metrics
 from tests.builders import Stream
@@ -100,7 +100,7 @@ def test_views_lists_and_reports_agree_on_the_best_round(recorded_run, best_by, 
     view = RunView.of(events)
     report = build_report(view, None)
     assert (view.best.round, report.best.round, report.best_by) == (number, number, best_by)
-    assert best_model(listed).endswith(f"{value}, round {number}")
+    assert best_model_text(listed).endswith(f"{value}, round {number}")
     assert any(line.startswith(f"best: round {number}") and value in line for line in results_in_words(report))
     assert f"best {value.split()[-1]}" in printed(summary_table(report))
     assert f"best {value.split()[-1]}" in printed(RunPicture(view, view.last_at, 40))

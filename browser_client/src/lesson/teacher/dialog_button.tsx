@@ -1,0 +1,38 @@
+/** A button that opens a dialog. */
+import type { ComponentChildren, JSX } from 'preact';
+import { useEffect, useRef, useState } from 'preact/hooks';
+
+interface DialogProps {
+  readonly label: string;
+  readonly title: string;
+  readonly class?: string;
+  readonly close?: string;
+  /** A further button beside the one that closes the dialog. */
+  readonly action?: JSX.Element;
+  readonly children: ComponentChildren;
+}
+
+export function DialogButton(props: DialogProps): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const [isOpen, setOpen] = useState(false);
+  useEffect(() => dialog.current?.showModal(), [isOpen]);
+  return (
+    <>
+      <button type="button" class={props.class ?? 'quiet'} onClick={() => setOpen(true)}>
+        {props.label}
+      </button>
+      {isOpen && (
+        <dialog ref={dialog} aria-label={props.title} onClose={() => setOpen(false)}>
+          <h2>{props.title}</h2>
+          {props.children}
+          <div class="buttons">
+            <button type="button" class="quiet" onClick={() => dialog.current!.close()}>
+              {props.close ?? 'Close'}
+            </button>
+            {props.action}
+          </div>
+        </dialog>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,25 @@
+/** Shows what the phones of a lesson are doing. */
+import type { JSX } from 'preact';
+import type { Lesson } from './screen';
+
+const STATE_NAMES = { photos: 'not ready', ready: 'ready', learning: 'learning', sent: 'sent', away: 'asleep' };
+
+/** A dot for each phone, and how many phones are in each state. */
+export function Dots({ view: { phones } }: Pick<Lesson, 'view'>): JSX.Element {
+  return (
+    <div class="dots">
+      <ul aria-label="Phones">
+        {phones.map(({ animal, state }) => (
+          <li key={animal} data-state={state} title={animal} aria-label={`${animal}: ${STATE_NAMES[state]}`} />
+        ))}
+      </ul>
+      <p>
+        {Object.entries(STATE_NAMES).map(([state, name]) => (
+          <span key={state} data-state={state}>
+            {phones.filter((phone) => phone.state === state).length} {name}
+          </span>
+        ))}
+      </p>
+    </div>
+  );
+}

@@ -1,0 +1,34 @@
+/** The properties and the frame of the teacher's screens. */
+import type { ComponentChildren, JSX } from 'preact';
+import { Problem } from '../../dashboard/parts/elements';
+import type { GatewayApi } from '../../gateway/api';
+import type { Order, TeacherView } from '../../schemas/generated/lesson';
+
+/** What each screen gets. */
+export interface Lesson {
+  readonly view: TeacherView;
+  /** The first round that the present saboteurs could take part in. It is 0 after a reload. */
+  readonly since: number;
+  readonly api: GatewayApi;
+  /** The lost connection, or why the last attempt failed. */
+  readonly problem: string;
+  /** Return whether `work` succeeded. Its GatewayError becomes the problem. */
+  readonly attempt: (work: () => Promise<unknown>) => Promise<boolean>;
+  readonly send: (...orders: Order[]) => Promise<boolean>;
+}
+
+/** A screen before or after the six steps. */
+export function Screen(props: {
+  step: string;
+  title: string;
+  problem?: string;
+  children?: ComponentChildren;
+}): JSX.Element {
+  return (
+    <main class="teacher alone" data-step={props.step}>
+      <h1>{props.title}</h1>
+      {props.children}
+      <Problem>{props.problem ?? ''}</Problem>
+    </main>
+  );
+}
