@@ -110,7 +110,7 @@ async def test_a_protected_run_names_the_helper_that_it_waits_for(bus: Bus, diag
     assert await diagnosis.missing() == [f"round 1 waits for the answer of the helper north; {north}"]
 
 
-@pytest.mark.parametrize(("left_out", "lines"), [(2, [module.UNABLE]), (1, [])])
+@pytest.mark.parametrize(("left_out", "lines"), [(2, [module.NO_MASKING_CLIENT_LINE]), (1, [])])
 async def test_a_run_without_a_client_that_takes_it_says_so(
     bus: Bus, diagnosis: StallDiagnosis, left_out: int, lines: list[str]
 ) -> None:
