@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from fedbus.agents.core.strategies import accumulators
+from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.distances import distances_to, squared_distances
 from fedbus.agents.core.strategies.krum import MAX_COMPARED, mean_near_median
@@ -77,7 +77,7 @@ def test_distances_are_those_of_the_updates_whatever_their_sizes(monkeypatch: py
     centre = updates[1]
     to_centre = distances_to(centre, stored(updates))
     np.testing.assert_allclose(to_centre, np.linalg.norm(exact - centre, axis=1), rtol=1e-5)
-    monkeypatch.setattr(accumulators, "BLOCK_BYTES", 4 * 5 * 777)
+    monkeypatch.setattr(stored_updates, "BLOCK_BYTES", 4 * 5 * 777)
     np.testing.assert_array_equal(squared_distances(stored(updates)), distances)
     np.testing.assert_array_equal(distances_to(centre, stored(updates)), to_centre)
 

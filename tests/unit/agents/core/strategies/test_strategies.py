@@ -21,7 +21,7 @@ from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.server_update import AggregatedModel
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.strategies import accumulators
+from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.median import median_of_sorted
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
@@ -130,7 +130,7 @@ def test_the_width_of_a_block_changes_no_bit(strategy: str, monkeypatch: pytest.
     generator = np.random.default_rng(0)
     updates = [(generator.normal(size=SIZE).astype(np.float32), 1 + index) for index in range(4)]
     whole = bits(made(settings_for(strategy), updates))
-    monkeypatch.setattr(accumulators, "BLOCK_BYTES", 2 * 4 * len(updates))
+    monkeypatch.setattr(stored_updates, "BLOCK_BYTES", 2 * 4 * len(updates))
     blocks = Step.blocks
     monkeypatch.setattr(Step, "blocks", lambda self: blocks(self, 2))
     assert bits(made(settings_for(strategy), updates)) == whole

@@ -10,7 +10,7 @@ import pytest
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_methods
-from fedbus.agents.core.strategies import accumulators
+from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
@@ -57,7 +57,7 @@ def test_two_rounds_compute_the_documented_steps():
 def test_the_bits_depend_on_neither_order_nor_blocks_nor_machine(monkeypatch):
     updates = random_updates(4)
     first = combined(updates, server_learning_rate=0.45)
-    monkeypatch.setattr(accumulators, "BLOCK_BYTES", 400)
+    monkeypatch.setattr(stored_updates, "BLOCK_BYTES", 400)
     second = combined(updates, order=[2, 0, 3, 1], server_learning_rate=0.45)
     assert second.model.tobytes() == first.model.tobytes()
     assert second.server_state.tobytes() == first.server_state.tobytes()

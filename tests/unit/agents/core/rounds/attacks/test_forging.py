@@ -36,7 +36,7 @@ def test_only_hostile_users_forge_in_models_of_any_size(attack: str, monkeypatch
     forged = forge(attack)
     np.testing.assert_array_equal(forged[~HOSTILE], UPDATES[~HOSTILE])
     assert (forged[HOSTILE] != UPDATES[HOSTILE]).all()
-    monkeypatch.setattr("fedbus.agents.core.strategies.accumulators.BLOCK_BYTES", 4 * 6 * 7)
+    monkeypatch.setattr("fedbus.agents.core.strategies.stored_updates.BLOCK_BYTES", 4 * 6 * 7)
     np.testing.assert_allclose(forge(attack), forged, rtol=1e-6)
 
 
