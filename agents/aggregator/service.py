@@ -291,7 +291,7 @@ async def fetch_in_order(
         nonlocal ended
         async with slots:
             if not ended:
-                async with _fetched(objects, batch) as fetched:
+                async with _fetch_batch(objects, batch) as fetched:
                     await previous.wait()
                     ended = ended or not await process(fetched)
             done.set()
@@ -306,7 +306,7 @@ async def fetch_in_order(
 
 
 @contextlib.asynccontextmanager
-async def _fetched(objects: ObjectStore, batch: Sequence[PendingUpdate]) -> AsyncIterator[Sequence[FetchedUpdate]]:
+async def _fetch_batch(objects: ObjectStore, batch: Sequence[PendingUpdate]) -> AsyncIterator[Sequence[FetchedUpdate]]:
     refs = [pending.update.update for pending in batch]
     if all(ref.size <= SHORT for ref in refs):
         # The object store can read many objects of at most SHORT bytes with few requests.

@@ -12,7 +12,7 @@ from pathlib import Path
 from fedbus.agents.client.objects import ClientObjects, default_cache
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.settings import ClientSettings, DemandSettings, read_demands
-from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, Trainer, gflops
+from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, Trainer, measure_gflops
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.crash_points import check_crash_points
@@ -38,7 +38,7 @@ async def _run(arguments: argparse.Namespace) -> None:
     )
 
     async def work(trainer: Trainer) -> None:
-        speed = None if arguments.synthetic else await asyncio.to_thread(gflops, arguments.threads)
+        speed = None if arguments.synthetic else await asyncio.to_thread(measure_gflops, arguments.threads)
         await Client(
             gateway, arguments.name, trainer, speed=speed, needs_protection=not policy.accepts_plain_runs
         ).run()

@@ -21,7 +21,7 @@ from fedbus.bus.schemas.values import Ref
 
 READ_S = 30.0
 """Seconds without data after which a download counts as interrupted."""
-ATTEMPTS = 6
+MAX_IDLE_ATTEMPTS = 6
 """Attempts in a row without any new byte after which a download fails."""
 INLINE_BYTES = 1 << 18
 """Up to this size, reading and hashing takes less time than starting a thread for it."""
@@ -35,7 +35,7 @@ RECENT_S = 600.0
 """Seconds for which an object is kept after its last use, because another client may be about to open the file."""
 EVICT_EVERY_BYTES = 64 << 20
 """Downloaded bytes between two checks of the folder's size, because listing thousands of files takes milliseconds."""
-_OBJECT = re.compile(r"sha256-[0-9a-f]{64}(\.[0-9a-f]{8}\.part)?")
+_OBJECT_NAME = re.compile(r"sha256-[0-9a-f]{64}(\.[0-9a-f]{8}\.part)?")
 """Names of cached objects, and of partial downloads that a killed client left. Other files are not deleted."""
 
 
@@ -72,7 +72,7 @@ class ClientObjects:
         Raises:
             ObjectMissingError: the gateway does not have the object, or refuses access to it.
             ObjectCorruptError: the received bytes have another digest or are too many.
-            GatewayUnreachableError: ``ATTEMPTS`` attempts in a row received nothing.
+            GatewayUnreachableError: ``MAX_IDLE_ATTEMPTS`` attempts in a row received nothing.
         """
         if (known := self._memory.get(ref.sha256)) is not None:
             return known
@@ -116,7 +116,7 @@ class ClientObjects:
         for path in self._folder.iterdir():
             # Another client may evict at the same time.
             with contextlib.suppress(OSError):
-                if _OBJECT.fullmatch(path.name):
+                if _OBJECT_NAME.fullmatch(path.name):
                     status = path.stat()
                     objects.append((status.st_mtime, status.st_size, path))
         total = sum(size for _, size, _ in objects)
@@ -142,7 +142,7 @@ class ClientObjects:
                 except httpx.HTTPError as error:
                     # Count only attempts without progress, so that downloads succeed over an unreliable network.
                     attempt = 0 if _size(part) > size_before else attempt + 1
-                    if attempt == ATTEMPTS:
+                    if attempt == MAX_IDLE_ATTEMPTS:
                         raise GatewayUnreachableError(f"cannot fetch {ref.sha256}: {error!r}") from None
                     await asyncio.sleep(0.1 * 2**attempt)
             digest = sha256_of(part) if ref.size <= INLINE_BYTES else await asyncio.to_thread(sha256_of, part)

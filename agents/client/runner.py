@@ -162,7 +162,7 @@ class Client:
         while True:
             began = time.monotonic()
             try:
-                await self._connected()
+                await self._keep_connection()
             except (OSError, TimeoutError, websockets.WebSocketException) as error:
                 self._reminder.waits(
                     f"no gateway at {without_login(self._url)}: {why_unreachable(error)}{TRYING_AGAIN}"
@@ -176,7 +176,7 @@ class Client:
             await asyncio.sleep(pause * random.uniform(0.5, 1.0))
             pause = min(LAST_PAUSE_S, pause * 2)
 
-    async def _connected(self) -> None:
+    async def _keep_connection(self) -> None:
         """Keep one connection in a separate task, so that a cancellation is not lost.
 
         If a task group is cancelled at the moment in which one of its tasks fails, Python 3.11 raises only the failure.

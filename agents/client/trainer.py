@@ -43,8 +43,8 @@ INLINE_S = 0.01
 connection can wait that long."""
 log = logging.getLogger(__name__)
 Progress = Callable[[TaskProgress], None]
-Model = TypeVar("Model", bound=BaseModel)
-PRODUCTS = (
+Schema = TypeVar("Schema", bound=BaseModel)
+SPEED_TEST_MODEL = (
     "CAg6lAEKEQoBeAoBdxIBMSIGTWF0TXVsChEKATEKAXcSATIiBk1hdE11bAoRCgEyCgF3EgEzIgZNYXRNdWwKEQoBMwoBdxIBeSIG"
     "TWF0TXVsEgFnWhUKAXgSEAoOCAESCgoDCIACCgMIgAJaFQoBdxIQCg4IARIKCgMIgAIKAwiAAmIVCgF5EhAKDggBEgoKAwiAAgoD"
     "CIACQgQKABAN"
@@ -224,7 +224,7 @@ class EngineTrainer(_BaseTrainer):
         return self._opened[1:]
 
 
-def _parse_object(schema: type[Model], data: bytes) -> Model:
+def _parse_object(schema: type[Schema], data: bytes) -> Schema:
     """Parse a JSON object.
 
     Raises:
@@ -268,7 +268,7 @@ class SyntheticTrainer(_BaseTrainer):
         return uploads.encode(task, TaskResult(zeros.view("<f4"), metrics, state))
 
 
-def gflops(threads: int) -> float:
+def measure_gflops(threads: int) -> float:
     """Return how fast onnxruntime multiplies matrices with this many threads, in GFLOP/s.
 
     Training mostly consists of that. The browser client measures the same.
@@ -278,7 +278,7 @@ def gflops(threads: int) -> float:
     options = ort.SessionOptions()
     options.intra_op_num_threads = threads
     options.inter_op_num_threads = 1
-    session = InferenceSession(base64.b64decode(PRODUCTS), options)
+    session = InferenceSession(base64.b64decode(SPEED_TEST_MODEL), options)
     feeds = {"x": np.ones((SIZE, SIZE), np.float32), "w": np.full((SIZE, SIZE), 1 / SIZE, np.float32)}
     session.run(None, feeds)
     began, runs, elapsed = time.perf_counter(), 0, 0.0

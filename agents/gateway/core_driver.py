@@ -44,7 +44,7 @@ from fedbus.bus.schemas.values import Frozen, Ref
 from fedbus.bus.workers.consumer import EventDelivery
 
 log = logging.getLogger(__name__)
-DURABLE = "gateway"
+CONSUMER_NAME = "gateway"
 """Name of the broker's consumer, which all gateways share: each task goes to one of them."""
 LAG_S = 10.0
 """Seconds that a request waits for the gateway to read the stream. A healthy gateway lags by milliseconds."""
@@ -145,7 +145,7 @@ class CoreDriver:
         async with AsyncExitStack() as opening:
             self._consumer = await opening.enter_async_context(
                 self.bus.pull(
-                    self.location.consumer(DURABLE),
+                    self.location.consumer(CONSUMER_NAME),
                     events_of_type("task.assigned"),
                     ack_wait_s=ACK_WAIT_S,
                     max_deliver=-1,
@@ -155,7 +155,7 @@ class CoreDriver:
             # At an edge site, the tokens of the main fedbus must not give access to the site's examples.
             await opening.enter_async_context(self.access.following(None if self.location.site else self.bus))
             self._group = await opening.enter_async_context(asyncio.TaskGroup())
-            self._pipeline = CommitPipeline(self.bus, self._spool, self._group.create_task, self._performed)
+            self._pipeline = CommitPipeline(self.bus, self._spool, self._group.create_task, self._report_result)
             opening.callback(self._stop)
             self._start_cancellable(self._follow())
             self._start_cancellable(self._tick())
@@ -363,7 +363,7 @@ class CoreDriver:
         else:
             if connection in self._connections:
                 state.stack.enter_context(grant.notifying(token_ended))
-                presence.admitted(connection, hello, grant, time.monotonic(), brought)
+                presence.admit(connection, hello, grant, time.monotonic(), brought)
         self._start_effects()
         state.resumed.set()
 
@@ -386,11 +386,11 @@ class CoreDriver:
                     awaited = filter(self.core.pool.scheduler.is_awaited, needed)
                     await self.object_cache.prefetch([ref for run in awaited for ref in needed[run]])
         crash_point("gateway.delivered")
-        self.core.fetched(here, time.monotonic())
+        self.core.lease_fetched(here, time.monotonic())
         crash_point("gateway.leased")
         self._start_effects()
 
-    async def _perform(self, step: effects.Step) -> None:
+    async def _perform(self, step: effects.FrameEffect) -> None:
         result: effects.Result = None
         match step:
             case effects.OpenUpload(upload):
@@ -416,11 +416,11 @@ class CoreDriver:
                 except Exception as error:
                     log.exception("could not publish a rejection", extra={"run": rejected.run})
                     result = error
-        self._performed(step, result)
+        self._report_result(step, result)
 
-    def _performed(self, step: effects.Step, result: effects.Result) -> None:
+    def _report_result(self, step: effects.FrameEffect, result: effects.Result) -> None:
         """Report a result to the core, start the effects that follow, and wake the connection that waited."""
-        connection = self.core.performed(step, result, time.monotonic())
+        connection = self.core.take_result(step, result, time.monotonic())
         self._start_effects()
         if connection is not None and (state := self._connections.get(connection)) is not None:
             state.resumed.set()

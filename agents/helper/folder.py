@@ -33,7 +33,7 @@ from fedbus.bus.schemas.values import Frozen, Sha256
 
 MAX_STORED_RUNS = 256
 """Most runs whose keys a folder holds. The key of a run that never finishes stays until the owner deletes it."""
-IDENTITY, RUNS, KEY, JOURNAL, LATEST = "identity.key", "runs", "key", "journal", "latest"
+IDENTITY, RUNS, KEY, JOURNAL, LATEST_FILE = "identity.key", "runs", "key", "journal", "latest"
 
 
 class HelperLockedError(FedbusError):
@@ -91,7 +91,7 @@ class StoredRun:
             stored = _Key.model_validate_json((path / KEY).read_bytes())
             self.key = X25519PrivateKey.from_private_bytes(from_text(stored.private))
             self.signed, self.statement = stored.signed, verified(stored.signed)
-            with (path / LATEST).open("rb") as latest:
+            with (path / LATEST_FILE).open("rb") as latest:
                 head = _Head.model_validate_json(latest.readline())
             # Later bytes belong to an interrupted answer, which was never sent.
             journal = (path / JOURNAL).read_bytes()[: head.size]
@@ -123,7 +123,7 @@ class StoredRun:
         crash_point("helper.before_sync")
         self._size += len(text)
         self._digest.update(text)
-        _write(self._path / LATEST, _as_line(_Head(size=self._size, sha256=self._digest.hexdigest())), answer.sum)
+        _write(self._path / LATEST_FILE, _as_line(_Head(size=self._size, sha256=self._digest.hexdigest())), answer.sum)
         self.answers[answer.record.round] = line
         crash_point("helper.synced")
 
@@ -133,7 +133,7 @@ class StoredRun:
         Raises:
             HelperFolderError: they are damaged, or a later answer has replaced them.
         """
-        total = (self._path / LATEST).read_bytes().partition(b"\n")[2]
+        total = (self._path / LATEST_FILE).read_bytes().partition(b"\n")[2]
         if hashlib.sha256(total).hexdigest() != self.answers[number].sum:
             raise HelperFolderError(f"{self._path} no longer has the sum with which round {number} was answered")
         return total
@@ -218,7 +218,9 @@ class HelperFolder:
         _sync(place.parent)
         # The key comes last, so that a key without a journal is always a sign of damage.
         _write(place / JOURNAL)
-        _write(place / LATEST, _as_line(_Head(size=0, sha256=hashlib.sha256(public_key_of(key).encode()).hexdigest())))
+        _write(
+            place / LATEST_FILE, _as_line(_Head(size=0, sha256=hashlib.sha256(public_key_of(key).encode()).hexdigest()))
+        )
         _write(place / KEY, _as_line(_Key(private=to_text(key.private_bytes_raw()), signed=signed)))
         crash_point("helper.key_stored")
         return StoredRun(place)

@@ -183,7 +183,9 @@ class _FollowedRun:
         if not self._has_joined:
             joined = HelperJoined(run=self._started.run, helper=self._folder.name, signed=self._stored.signed)
             await self._gateway.send(joined)
-        self._log(logging.INFO, f"{'continuing' if self._has_joined else 'joined'}: {_terms(self._stored.statement)}")
+        self._log(
+            logging.INFO, f"{'continuing' if self._has_joined else 'joined'}: {_describe_terms(self._stored.statement)}"
+        )
 
     async def _act(self) -> None:
         """Carry out the rules until they wait for another event. Large rounds take seconds, so they run in a thread."""
@@ -217,7 +219,7 @@ class _FollowedRun:
         log.log(level, "%s", text, extra={"run": self._started.run, "round": number})
 
 
-def _terms(promised: Statement) -> str:
+def _describe_terms(promised: Statement) -> str:
     """Return what a helper has promised, in words."""
     sums = f"sums of at least {promised.min_users} users, each user in at most {promised.max_participations} of them"
     if promised.epsilon is None:

@@ -20,7 +20,7 @@ MAX_RUNS = 16
 """Most runs that a helper follows at once. By default, a gateway allows a token so many feeds of events."""
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 10.0
 """Seconds before another attempt. The pause doubles with each failure in a row."""
-REFUSALS = 6
+MAX_REFUSALS = 6
 """Refusals of the token in a row after which the helper ends. A new token takes a second to reach the gateway."""
 log = logging.getLogger(__name__)
 
@@ -63,7 +63,7 @@ class Helper:
         """Help in all runs that name this helper, until cancelled.
 
         Raises:
-            HelperRefusedError: the gateway has refused the token ``REFUSALS`` times in a row.
+            HelperRefusedError: the gateway has refused the token ``MAX_REFUSALS`` times in a row.
             AuthorityUnusableError: the file of the certificate authority cannot be read.
         """
         try:
@@ -95,7 +95,7 @@ class Helper:
                         await asyncio.sleep(FIRST_PAUSE_S)
             except (GatewayUnreachableError, HelperRefusedError) as error:
                 refusals = refusals + 1 if isinstance(error, HelperRefusedError) and error.concerns_token else 0
-                if refusals >= REFUSALS:
+                if refusals >= MAX_REFUSALS:
                     error.hint = (
                         f"ask the operator for a token: fedbus token create --role help --name {self._folder.name}"
                     )

@@ -59,9 +59,9 @@ MAX_IMAGE_BYTES = 128 << 20
 """Largest object with images that an audit reads."""
 MAX_SUM_BYTES = 512 << 20
 """Most bytes of updates that an audit adds up, as 64-bit integers. It has one update in memory at a time."""
-MAX_SCORED, MAX_SCORED_VALUES = 1_000, 8_000_000
+MAX_SCORED_IMAGES, MAX_SCORED_VALUES = 1_000, 8_000_000
 """Most images of the user that are scored, and most pixel values in them. The same limits hold for strangers."""
-_SUM, _NOISY_SUM = "From the sum of the round", "From the sum with noise"
+_SUM_TITLE, _NOISY_SUM_TITLE = "From the sum of the round", "From the sum with noise"
 
 
 class AuditRefusedError(FedbusError):
@@ -105,7 +105,9 @@ async def audit_user(
     dataset = await asyncio.to_thread(RunDataset.model_validate_json, await bus.objects.get(started.dataset))
     at_sites = {each.user for each in dataset.users if each.shard.site}
     if user in at_sites:
-        raise AuditRefusedError(f"{user} is a user of an edge site, whose examples stay there", hint=_ONLY_SIMULATED)
+        raise AuditRefusedError(
+            f"{user} is a user of an edge site, whose examples stay there", hint=_ONLY_SIMULATED_HINT
+        )
     if user is not None and all(each.user != user for each in dataset.users):
         names = f"{dataset.users[0].user} to {dataset.users[-1].user}"
         raise UpdateUnknownError(f"{started.run} has no user {user!r}", hint=f"its users are {names}")
@@ -115,13 +117,13 @@ async def audit_user(
     user = user or next(iter(simulated), None)
     if user is None or user not in simulated:
         message = f"{user or 'every user'} trained on own examples or with an own function in round {state.round}"
-        raise AuditRefusedError(message, hint=_ONLY_SIMULATED)
+        raise AuditRefusedError(message, hint=_ONLY_SIMULATED_HINT)
     reader = _Reader(bus, started, manifest, state, updates[user], list(simulated.values()))
     evidence = await reader.evidence(dataset.held_out, DEFAULT_NOISE if noise is None else noise)
     return await asyncio.to_thread(audit_of, evidence)
 
 
-_ONLY_SIMULATED = "the audit attacks only simulated users"
+_ONLY_SIMULATED_HINT = "the audit attacks only simulated users"
 
 
 def _check_model(manifest: ArtifactManifest) -> None:
@@ -193,7 +195,7 @@ class _Reader:
         task = stored.event.data
         assert isinstance(task, TaskAssigned)
         spec, images = await read_document(self.bus, task.spec, TaskSpec), await self._images(task.shard)
-        most = max(2, min(MAX_SCORED, MAX_SCORED_VALUES // images[0].size))
+        most = max(2, min(MAX_SCORED_IMAGES, MAX_SCORED_VALUES // images[0].size))
         labels = {at: label for at, label in enumerate(task.labels) if label is not None}
         scored = list(labels)[:most]
         if not scored:
@@ -255,8 +257,8 @@ class _Reader:
         if others := len(self.state.counted) - len(self.simulated):
             notes.append(f"The sums leave out {number_of(others, 'updates')} from edge sites or own examples.")
         sums = (
-            Source(_SUM, f"computed: {updates}, no noise", total / 2.0**FRACTION_BITS),
-            Source(_NOISY_SUM, f"computed: {updates}, noise {noise:g}", (total + drawn) / 2.0**FRACTION_BITS),
+            Source(_SUM_TITLE, f"computed: {updates}, no noise", total / 2.0**FRACTION_BITS),
+            Source(_NOISY_SUM_TITLE, f"computed: {updates}, noise {noise:g}", (total + drawn) / 2.0**FRACTION_BITS),
         )
         return sums, "off", notes
 
@@ -286,10 +288,13 @@ class _Reader:
             notes.append("Pictures from the sum are withheld, because it may contain updates from own examples.")
         origin = f"recorded: {number_of(len(updates), 'updates')}, "
         if privacy.noise:
-            absent = Source(_SUM, "the server never gets it without noise")
-            sums = absent, Source(_NOISY_SUM, f"{origin}noise {privacy.noise:.3g}", total, is_withheld)
+            absent = Source(_SUM_TITLE, "the server never gets it without noise")
+            sums = absent, Source(_NOISY_SUM_TITLE, f"{origin}noise {privacy.noise:.3g}", total, is_withheld)
         else:
-            sums = Source(_SUM, f"{origin}no noise", total, is_withheld), Source(_NOISY_SUM, "this run adds no noise")
+            sums = (
+                Source(_SUM_TITLE, f"{origin}no noise", total, is_withheld),
+                Source(_NOISY_SUM_TITLE, "this run adds no noise"),
+            )
         return sums, protection, notes
 
     def _noise_share(self, noise: float) -> float:
@@ -304,7 +309,7 @@ class _Reader:
         if first_layer(self.manifest) is not None and size <= MAX_SUM_BYTES:
             return None
         reason = f"not attacked: the audit adds at most {MAX_SUM_BYTES >> 20} MiB of updates"
-        return Source(_SUM, reason), Source(_NOISY_SUM, reason)
+        return Source(_SUM_TITLE, reason), Source(_NOISY_SUM_TITLE, reason)
 
     def _decoded(self, update: UpdateSubmitted, data: bytes) -> NDArray[np.float32]:
         """Return an upload as float32 [parameters]. A masked one is read as if it had no masks."""

@@ -98,7 +98,7 @@ class EventStream:
             if isinstance(data, UpdateSubmitted) and (data.round, data.user) == (task.round, task.user)
         ]
 
-    def is_over(self, task: TaskAssigned) -> bool:
+    def why_over(self, task: TaskAssigned) -> bool:
         """Return whether the task needs no more update."""
         return bool(self.submitted(task)) or any(
             isinstance(data, RunFinished)

@@ -162,7 +162,7 @@ class Simulation:
                 # No lease of another run is signed for a token for one run.
                 signed = (self.leases_ever[name] for name in hello.resume)
                 brought = [one.model_copy(update={"token": grant.name}) for one in signed if grant.opens(one.task.run)]
-                self.core.presence.admitted(connection, hello, grant, self.now, brought)
+                self.core.presence.admit(connection, hello, grant, self.now, brought)
             case effects.DeleteSpooled(lease):
                 self.disk.delete(lease)
             case effects.CloseUpload(upload):
@@ -204,10 +204,10 @@ class Simulation:
                 case effects.FetchTasks(count, _):
                     found = self.broker.fetch(count, self.now, extra=int(fails))
                     self.may_crash()
-                    core.fetched(found, self.now)
+                    core.lease_fetched(found, self.now)
                 case effects.AckTask(Delivery(stored=stored)):
                     assert isinstance(stored.event.data, TaskAssigned)
-                    assert self.stream.is_over(stored.event.data), "a task is lost"
+                    assert self.stream.why_over(stored.event.data), "a task is lost"
                     self.broker.acknowledge(stored)
                 case effects.ReturnTask(delivery, delay_s):
                     self.broker.postpone(delivery.stored, self.now + delay_s)
@@ -215,29 +215,31 @@ class Simulation:
                     for delivery in deliveries:
                         self.broker.postpone(delivery.stored, self.now + ACK_WAIT_S)
                 case effects.PublishProgress():
-                    core.performed(effect, None, self.now)
+                    core.take_result(effect, None, self.now)
                 case effects.AwaitSequence():
-                    core.performed(effect, None if core.runs.sequence >= effect.sequence else TimeoutError(), self.now)
+                    core.take_result(
+                        effect, None if core.runs.sequence >= effect.sequence else TimeoutError(), self.now
+                    )
                 case effects.OpenUpload(upload):
                     offset = OSError() if fails else self.disk.open_file(upload)
                     self.may_crash()
-                    core.performed(effect, offset, self.now)
+                    core.take_result(effect, offset, self.now)
                 case effects.WriteChunk(upload, offset, data):
                     written = OSError() if fails else self.disk.write(upload, offset, data)
                     self.may_crash()
-                    core.performed(effect, written, self.now)
+                    core.take_result(effect, written, self.now)
                 case effects.CommitUpdate():
                     # Half of the failures come after the event was published, as if the broker's answer was lost.
                     fails_early = fails and effect.upload.number % 2 == 0
                     error = None if fails_early else self.commit(effect)
                     self.pending.append(CommitResult(effect, OSError("failed") if fails else error))
                 case CommitResult(commit, error):
-                    core.performed(commit, error, self.now)
+                    core.take_result(commit, error, self.now)
                 case effects.PublishRejection(event, _, _, written):
                     if written and not fails:
                         self.publish(event)
                     self.may_crash()
-                    core.performed(effect, OSError() if written and fails else None, self.now)
+                    core.take_result(effect, OSError() if written and fails else None, self.now)
         except _Crash:
             self.start_process()
         self.start_effects()

@@ -268,7 +268,7 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
             if not lease.committing and not lease.shareable:
                 assert self.core.next_tick_at <= lease.backup_at
             if self.core.is_caught_up and self.read == len(self.stream.events):
-                assert lease.committing or not self.stream.is_over(lease.record.task)
+                assert lease.committing or not self.stream.why_over(lease.record.task)
 
     @precondition(lambda self: hasattr(self, "core"))
     @invariant()
@@ -291,7 +291,7 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
                     awaited.add(upload.connection)
                     in_spool.add(upload.lease.id)
         committing = {lease.id for lease in self.leases if lease.committing}
-        assert committing == deciding or (deciding < committing and chunked_commits == updates.PARALLEL)
+        assert committing == deciding or (deciding < committing and chunked_commits == updates.MAX_PARALLEL_COMMITS)
         for connection in self.clients:
             queued = any(upload.lease.id in in_spool for upload in connection.uploads.values())
             assert not connection.busy or connection in awaited or queued
@@ -334,7 +334,7 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
             self.check_that_new_clients_get_all_tasks()
 
     def open_tasks(self) -> set[TaskKey]:
-        return {key for key, task in self.tasks().items() if not self.stream.is_over(task)}
+        return {key for key, task in self.tasks().items() if not self.stream.why_over(task)}
 
     def check_that_new_clients_get_all_tasks(self) -> None:
         """A client with a token for ``SHOP`` must get that run's tasks, and then one for all runs must get the rest."""
@@ -348,7 +348,7 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
             assert set(map(key_of, client.tasks.values())) == {key for key in open_tasks if grant.opens(key[0])}
             open_tasks = {key for key in open_tasks if not grant.opens(key[0])}
         tasks = self.broker.tasks.values()
-        assert all(task.acknowledged for task in tasks if self.stream.is_over(self.task_of(task.stored.event.data)))
+        assert all(task.acknowledged for task in tasks if self.stream.why_over(self.task_of(task.stored.event.data)))
 
     def check_that_declined_tasks_are_abandoned(self) -> None:
         """That must happen even if other clients take tasks and do nothing, or only wait for tasks."""
@@ -381,6 +381,6 @@ class GatewayMachine(Simulation, RuleBasedStateMachine):
 
 
 def test_no_task_is_lost_stuck_or_assigned_three_times_whatever_happens(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(updates, "PARALLEL", 1)
+    monkeypatch.setattr(updates, "MAX_PARALLEL_COMMITS", 1)
     monkeypatch.setattr(updates, "MAX_WHOLE_BYTES", 16)
     run_state_machine_as_test(GatewayMachine, settings=settings(max_examples=examples(50), stateful_step_count=80))

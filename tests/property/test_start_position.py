@@ -90,7 +90,7 @@ def test_open_runs_are_the_same_from_the_end_of_the_past_on(stream: list[tuple[s
         begun |= {run} if isinstance(one.event.data, RunStarted) else set()
         # Nothing that comes before the start of its run counts.
         if run in begun:
-            old, new = (runs.is_over((run, 1, "u0"), one.sequence) for runs in (whole, short))
+            old, new = (runs.why_over((run, 1, "u0"), one.sequence) for runs in (whole, short))
             assert (old is None) == (new is None)
     if events and events[-1].sequence >= past.after:
         assert short.sequence == whole.sequence
@@ -115,10 +115,10 @@ def test_what_no_open_run_names_is_secret_until_everything_is_recalled() -> None
 def test_a_task_of_a_run_that_was_over_before_the_start_is_over_and_a_later_one_not_known_yet_is_not() -> None:
     runs = Runs()
     runs.begin(10)
-    assert runs.is_over(("a", 1, "u0"), 10) == "the run is over"
-    assert runs.is_over(("a", 1, "u0"), 11) is None
+    assert runs.why_over(("a", 1, "u0"), 10) == "the run is over"
+    assert runs.why_over(("a", 1, "u0"), 11) is None
     runs.fold(Stored(12, START, new_event(said("finished", "a"), source="test")))
-    assert runs.is_over(("a", 1, "u0"), 11) == "the run is completed"
+    assert runs.why_over(("a", 1, "u0"), 11) == "the run is completed"
 
 
 @given(streams, st.data())

@@ -26,7 +26,7 @@ FAILURES_REMEMBERED = 10_000
 is removed."""
 BURST_S = 2.0
 """Seconds' worth of units that a token bucket allows at once, so that a batch of messages is not slowed down."""
-UNGUESSABLE = 22
+UNGUESSABLE_LENGTH = 22
 """Minimum characters of a join token that counts as impossible to guess. Random base64 of this length has 132 bits."""
 JOIN, OPEN, OPERATOR = "join", "open", "operator"
 """Names of the grants that do not come from ``fedbus token create``: for the gateway's own join token, for access
@@ -171,7 +171,7 @@ class AccessTable:
         self._operator_digest = digest_of(operators_token) if operators_token else ""
         self._join = Grant(JOIN, "train")
         self._join_digest = digest_of(join_token) if join_token else ""
-        self._join_is_guessable = len(join_token) < UNGUESSABLE
+        self._join_is_guessable = len(join_token) < UNGUESSABLE_LENGTH
         self._open = Grant(OPEN, "admin") if open_without and not join_token else None
         self._records: dict[str, TokenRecord] = {}
         self._learned: dict[str, TokenRecord] = {}

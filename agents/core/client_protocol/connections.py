@@ -18,7 +18,7 @@ PUSHED_REMEMBERED = 4096
 there are more, the oldest is forgotten and may be pushed again."""
 BanKey = str | tuple[str, str]
 """A client's name, or a token's name and an IP address."""
-REMEMBERED = 4096
+MAX_REMEMBERED_CLIENTS = 4096
 """Number of remembered clients and addresses with rejected updates. Once it is reached, the gateway forgets those whose
 last rejection is longer ago than a ban lasts."""
 
@@ -203,7 +203,7 @@ class ClientRegistry:
 
         The rejection also counts for the token at this address, because a client can choose a new name at any time.
         """
-        if len(self._rejections) >= REMEMBERED:
+        if len(self._rejections) >= MAX_REMEMBERED_CLIENTS:
             self._rejections = {key: entry for key, entry in self._rejections.items() if entry[1] > now}
         banned = False
         for key, limit in self._ban_limits(name, token, address):

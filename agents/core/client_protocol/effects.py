@@ -1,8 +1,9 @@
 """Effects: objects that describe the I/O that the gateway's core requests.
 
 The core decides about clients, tasks and updates, and does no I/O itself. The gateway performs the effects, and starts
-them in the order in which the core added them. It reports the result of each ``Step`` to ``GatewayCore.performed``.
-``CheckToken`` and ``FetchTasks`` name their own methods for that. The core needs no result of the other effects.
+them in the order in which the core added them. It reports the result of each ``FrameEffect`` to
+``GatewayCore.take_result``. ``CheckToken`` and ``FetchTasks`` name their own methods for that. The core needs
+no result of the other effects.
 
 Results may arrive in any order, and also after the connection has closed. If the gateway stops, some effects get no
 result. ``CheckToken`` may also get none if its connection has closed.
@@ -70,7 +71,7 @@ class CloseConnection:
 class CheckToken:
     """Check that the token allows training, and verify the leases in ``hello`` that another process granted.
 
-    Answered by ``Presence.admitted`` or ``Presence.turned_away``.
+    Answered by ``Presence.admit`` or ``Presence.turned_away``.
     """
 
     connection: ClientSession
@@ -84,7 +85,7 @@ class CheckToken:
 class FetchTasks:
     """Fetch up to ``count`` tasks and wait up to ``wait_s`` seconds for the first.
 
-    Answered by ``GatewayCore.fetched``.
+    Answered by ``GatewayCore.lease_fetched``.
     """
 
     count: int
@@ -219,12 +220,12 @@ class CloseUpload:
     upload: Upload
 
 
-Step = PublishProgress | AwaitSequence | OpenUpload | WriteChunk | CommitUpdate | PublishRejection
+FrameEffect = PublishProgress | AwaitSequence | OpenUpload | WriteChunk | CommitUpdate | PublishRejection
 """An effect in the processing of a client's frame. The core continues with that frame when it gets the result."""
 Result = int | Exception | None
-"""The result of a ``Step``: the error if it failed. Otherwise the size of its file in bytes, or None without one."""
+"""The result of a ``FrameEffect``: its error, or else the size of its file in bytes, or None without one."""
 Effect = (
-    Step
+    FrameEffect
     | SendMessage
     | PushObject
     | CloseConnection

@@ -16,7 +16,7 @@ class CloseReason(NamedTuple):
     reason: str
 
 
-class Meaning(NamedTuple):
+class CloseMeaning(NamedTuple):
     """When the gateway closes a connection, and what the client should do then."""
 
     when: str
@@ -33,17 +33,19 @@ SILENCE = CloseReason(_POLICY, "silence")
 NOT_READING = CloseReason(_POLICY, "not_reading")
 SHUT_OUT = CloseReason(_POLICY, "shut_out")
 
-CLOSE_REASONS: dict[CloseReason, Meaning] = {
-    GOODBYE: Meaning("the client sent `leave`", "Nothing. Other clients get its tasks."),
-    STOPPING: Meaning("the gateway stops", "Reconnect and resume the leases."),
-    CROWDED: Meaning("too many connections have not sent `hello`", "Reconnect, and send `hello` immediately."),
-    REPLACED: Meaning(
+CLOSE_REASONS: dict[CloseReason, CloseMeaning] = {
+    GOODBYE: CloseMeaning("the client sent `leave`", "Nothing. Other clients get its tasks."),
+    STOPPING: CloseMeaning("the gateway stops", "Reconnect and resume the leases."),
+    CROWDED: CloseMeaning("too many connections have not sent `hello`", "Reconnect, and send `hello` immediately."),
+    REPLACED: CloseMeaning(
         "a newer connection uses this client's name", "Do not reconnect, or the two would replace each other forever."
     ),
-    NO_HELLO: Meaning("the handshake took too long", "Reconnect, and send `hello` immediately."),
-    SILENCE: Meaning("the client sent nothing for three heartbeat intervals", "Reconnect, and send `ping` on time."),
-    NOT_READING: Meaning("the client did not read the gateway's messages", "Reconnect, and read continuously."),
-    SHUT_OUT: Meaning("too many updates were rejected", "Find the cause. Reconnect after a minute."),
+    NO_HELLO: CloseMeaning("the handshake took too long", "Reconnect, and send `hello` immediately."),
+    SILENCE: CloseMeaning(
+        "the client sent nothing for three heartbeat intervals", "Reconnect, and send `ping` on time."
+    ),
+    NOT_READING: CloseMeaning("the client did not read the gateway's messages", "Reconnect, and read continuously."),
+    SHUT_OUT: CloseMeaning("too many updates were rejected", "Find the cause. Reconnect after a minute."),
 }
 """The gateway's close reasons, except those that repeat the code of an ``error`` (``close_reason_after``)."""
 

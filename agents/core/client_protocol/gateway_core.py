@@ -2,7 +2,7 @@
 
 If I/O is necessary, the core queues an *effect*: an object that describes it, such as ``PublishProgress``. The gateway
 performs the effects. It passes each frame of a client to ``frame_received``, and the result of each effect that the
-frame causes to ``performed``. It also passes on the events of the stream and the tasks of the broker, and calls
+frame causes to ``take_result``. It also passes on the events of the stream and the tasks of the broker, and calls
 ``tick`` when ``next_tick_at`` is reached. No method blocks. Times are seconds of any monotonic clock.
 
 All state is in memory. After a restart, the core restores runs, tasks and leases from the stream, from tasks that the
@@ -20,11 +20,11 @@ from fedbus.agents.core.client_protocol.effects import (
     AwaitSequence,
     CommitUpdate,
     Effects,
+    FrameEffect,
     OpenUpload,
     PublishProgress,
     PublishRejection,
     Result,
-    Step,
     TaskDelivery,
     WriteChunk,
 )
@@ -47,7 +47,7 @@ from fedbus.agents.core.client_protocol.messages import (
     parse_client_message,
     parse_whole,
 )
-from fedbus.agents.core.client_protocol.pool import Seal, TaskPool
+from fedbus.agents.core.client_protocol.pool import SignLease, TaskPool
 from fedbus.agents.core.client_protocol.presence import Presence
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.updates import Updates
@@ -81,7 +81,7 @@ class GatewayCore:
         updates: accepts and rejects updates.
     """
 
-    def __init__(self, limits: Limits, now: float, seal: Seal = lambda client, token, lease: "") -> None:
+    def __init__(self, limits: Limits, now: float, seal: SignLease = lambda client, token, lease: "") -> None:
         self.effects = Effects()
         self.runs = Runs()
         self.clients = ClientRegistry(limits)
@@ -129,11 +129,11 @@ class GatewayCore:
         """True after ``TaskPool.caught_up``: the gateway has read all events of open runs that existed at its start."""
         return self.pool.is_caught_up
 
-    def fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
+    def lease_fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
         """Lease fetched tasks to waiting clients. Those that are too old for one of the tasks are refused before."""
         if not self.runs.with_methods.isdisjoint(delivery.stored.event.data.run for delivery in deliveries):
             self.presence.refuse_unable(now)
-        self.pool.fetched(deliveries, now)
+        self.pool.lease_fetched(deliveries, now)
 
     # Frames of clients
 
@@ -195,21 +195,21 @@ class GatewayCore:
         fields |= self.runs.protection_of(lease.record.task.run).public(details) or {}
         self.effects.add(PublishProgress(connection, Progress.model_validate(fields)))
 
-    def performed(self, step: Step, result: Result, now: float) -> ClientSession | None:
+    def take_result(self, step: FrameEffect, result: Result, now: float) -> ClientSession | None:
         """Continue with a frame after an effect that it caused. Return the connection that may have waited for it."""
         try:
             match step:
                 case CommitUpdate(upload):
-                    self.updates.committed(upload, result)
+                    self.updates.finish_commit(upload, result)
                     return upload.connection
                 case PublishRejection():
-                    self.updates.rejected(step, now, published=result is None)
+                    self.updates.finish_rejection(step, now, published=result is None)
                     return step.asker
                 case OpenUpload(upload) | WriteChunk(upload):
                     connection = upload.connection
                     if isinstance(step, WriteChunk) and isinstance(result, int) and not upload.void:
                         self.pool.advance(upload.lease, now)
-                    self.uploads.performed(step, result)
+                    self.uploads.take_result(step, result)
                 case PublishProgress(connection):
                     connection.busy = False
                 case AwaitSequence(connection, _, begin, data):

@@ -16,10 +16,10 @@ from fedbus.bus.schemas.values import Frozen, Name
 
 TaskKey = tuple[str, int, str]
 """Run, round and user of a task."""
-Outcome = Literal["accepted", "revoked", "returned"]
+LeaseOutcome = Literal["accepted", "revoked", "returned"]
 """How a lease ended. ``accepted``: its update was accepted. ``revoked``: the task was over without its update.
 ``returned``: the client gave the task up, could not do it or sent an invalid update. It cannot resume the lease."""
-REMEMBERED = 4096
+MAX_ENDED_LEASES = 4096
 """Number of ended leases whose outcome is remembered, to answer clients that still send an update for them."""
 MOST_HOLDERS = 2
 """Maximum number of leases of one task at the same time. A second client may get one if the first is slow or away."""
@@ -146,7 +146,7 @@ class LeaseTable:
         self._by_key: dict[TaskKey, list[Lease]] = {}
         self._by_client: dict[str, dict[str, Lease]] = {}
         self._by_token: Counter[str] = Counter()
-        self._outcomes: OrderedDict[str, tuple[Outcome, LeaseRecord]] = OrderedDict()
+        self._outcomes: OrderedDict[str, tuple[LeaseOutcome, LeaseRecord]] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._leases)
@@ -220,7 +220,7 @@ class LeaseTable:
         resumed = [lease for lease in leases if lease.id in names]
         return resumed, [lease for lease in leases if lease.id not in names and not lease.committing]
 
-    def end(self, lease: Lease, outcome: Outcome | None = None) -> bool:
+    def end(self, lease: Lease, outcome: LeaseOutcome | None = None) -> bool:
         """Remove a lease and remember its outcome; return False if it had ended before."""
         if self._leases.pop(lease.id, None) is None:
             return False
@@ -236,11 +236,11 @@ class LeaseTable:
             del self._by_client[lease.record.client]
         if outcome is not None:
             self._outcomes[lease.id] = (outcome, lease.record)
-            while len(self._outcomes) > REMEMBERED:
+            while len(self._outcomes) > MAX_ENDED_LEASES:
                 self._outcomes.popitem(last=False)
         return True
 
-    def outcome(self, lease: str, client: str) -> tuple[Outcome, LeaseRecord] | None:
+    def outcome(self, lease: str, client: str) -> tuple[LeaseOutcome, LeaseRecord] | None:
         """Return how a lease of this client ended, if the table remembers it."""
         ended = self._outcomes.get(lease)
         return ended if ended is not None and ended[1].client == client else None

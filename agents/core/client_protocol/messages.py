@@ -58,7 +58,9 @@ LeaseId = Annotated[
     str, Field(min_length=1, max_length=250, pattern=r"^[A-Za-z0-9._-]+$", description="the lease of the task")
 ]
 UploadNumber = Annotated[int, Field(ge=0, lt=WHOLE, description="the client's number for the upload")]
-_SEALS = "only in protected runs: the encrypted seed of each helper's mask, in the order of the spec's helpers"
+_SEALS_DESCRIPTION = (
+    "only in protected runs: the encrypted seed of each helper's mask, in the order of the spec's helpers"
+)
 
 
 class ProtocolError(FedbusError):
@@ -149,7 +151,7 @@ class UploadCommit(Frozen):
     lease: LeaseId
     upload: UploadNumber
     metrics: UpdateMetrics
-    seals: Seals = optional((), _SEALS)
+    seals: Seals = optional((), _SEALS_DESCRIPTION)
 
 
 class WholeUpdate(Frozen):
@@ -160,7 +162,7 @@ class WholeUpdate(Frozen):
     upload: UploadNumber
     sha256: Sha256 = Field(description="digest of the encoded update")
     metrics: UpdateMetrics
-    seals: Seals = optional((), _SEALS)
+    seals: Seals = optional((), _SEALS_DESCRIPTION)
 
 
 class TaskFailed(Frozen):
@@ -265,9 +267,9 @@ ServerMessage = Annotated[
     Welcome | Assignment | UploadOffset | UploadAccepted | UploadRejected | TaskRevoked | Pong | ErrorMessage,
     Field(discriminator="type"),
 ]
-_CLIENT: TypeAdapter[ClientMessage] = TypeAdapter(ClientMessage)
-_WHOLE = TypeAdapter(WholeUpdate)
-_SERVER: TypeAdapter[ServerMessage] = TypeAdapter(ServerMessage)
+_CLIENT_PARSER: TypeAdapter[ClientMessage] = TypeAdapter(ClientMessage)
+_WHOLE_UPDATE_PARSER = TypeAdapter(WholeUpdate)
+_SERVER_PARSER: TypeAdapter[ServerMessage] = TypeAdapter(ServerMessage)
 _SERVER_BATCH: TypeAdapter[list[ServerMessage]] = TypeAdapter(list[ServerMessage])
 
 
@@ -280,17 +282,17 @@ def parse_client_message(text: str) -> ClientMessage:
     """
     if _SHORT_TEXT < len(text) <= MAX_TEXT_BYTES:
         _reject_slow_json(text)
-    return _parse(_CLIENT, text)
+    return _parse(_CLIENT_PARSER, text)
 
 
 def parse_server_message(text: str) -> ServerMessage:
     """Parse a text frame of the gateway with one message; raises as ``parse_client_message`` does."""
-    return _parse(_SERVER, text)
+    return _parse(_SERVER_PARSER, text)
 
 
 def parse_server_messages(text: str) -> list[ServerMessage]:
     """Parse a text frame of the gateway with any number of messages; raises as ``parse_client_message`` does."""
-    return _parse(_SERVER_BATCH, text) if text.startswith("[") else [_parse(_SERVER, text)]
+    return _parse(_SERVER_BATCH, text) if text.startswith("[") else [_parse(_SERVER_PARSER, text)]
 
 
 def frames_of(messages: Iterable[Frozen | bytes], *, several: bool) -> Iterator[str | bytes]:
@@ -362,7 +364,7 @@ def parse_whole(frame: bytes) -> tuple[WholeUpdate, memoryview] | None:
         _reject_slow_json(text.decode("latin-1"))
     if len(data) > MAX_CHUNK_BYTES:
         raise ProtocolError("too_large", f"send an update of more than {MAX_CHUNK_BYTES} bytes in chunks")
-    return _parse(_WHOLE, text), data
+    return _parse(_WHOLE_UPDATE_PARSER, text), data
 
 
 def encode_whole(update: WholeUpdate, data: bytes | memoryview) -> bytes:

@@ -27,9 +27,9 @@ from fedbus.agents.core.client_protocol.kept_tasks import RETURN_EVERY_S, KeptTa
 from fedbus.agents.core.client_protocol.leases import (
     MOST_HOLDERS,
     Lease,
+    LeaseOutcome,
     LeaseRecord,
     LeaseTable,
-    Outcome,
     TaskKey,
     key_in,
     key_of,
@@ -64,7 +64,7 @@ SWEEP_S = 0.1
 a client that left, and returns them."""
 SECOND_HOLDER_CHECK_S = 0.05
 """Minimum seconds between two searches for clients that can back up tasks. Each looks at every waiting client."""
-Seal = Callable[[str, str, str], str]
+SignLease = Callable[[str, str, str], str]
 """Function that returns the signature of a lease from the names of its client, its token and the lease. All gateways
 make the same signature."""
 
@@ -89,7 +89,7 @@ class TaskPool:
         clients: ClientRegistry,
         uploads: Uploads,
         runs: Runs,
-        seal: Seal,
+        seal: SignLease,
         now: float,
     ) -> None:
         self._seal = seal
@@ -144,7 +144,7 @@ class TaskPool:
             return False
         # The task's sequence is not known here. A task of a run that has not been read yet counts as open.
         key = key_in(lease)
-        return key is None or self._runs.is_over(key, self._runs.sequence + 1) is None
+        return key is None or self._runs.why_over(key, self._runs.sequence + 1) is None
 
     def resume(
         self, client: str, held: Iterable[str], now: float, *, brought: Iterable[LeaseRecord] = ()
@@ -164,7 +164,7 @@ class TaskPool:
             free = len(holders) < MOST_HOLDERS and all(other.record.client != client for other in holders)
             # The event that ended the task may not have been read yet.
             ended = self.leases.outcome(lease.id, client) is not None
-            if free and not ended and not self._runs.is_over(lease.key, record.sequence):
+            if free and not ended and not self._runs.why_over(lease.key, record.sequence):
                 self.leases.add(lease)
                 self._deadlines.disconnect(lease, now)
         resumed, given_up = self.leases.split(client, held)
@@ -207,7 +207,7 @@ class TaskPool:
             raise ProtocolError("unknown_lease", "the lease has ended or belongs to another client")
         return lease
 
-    def give_back(self, lease: Lease, *, delay_s: float = 0.0, outcome: Outcome | None = None) -> None:
+    def give_back(self, lease: Lease, *, delay_s: float = 0.0, outcome: LeaseOutcome | None = None) -> None:
         """End a lease. If no other client works on its task, return the task to the broker.
 
         Without ``outcome`` the client may still resume the lease.
@@ -229,7 +229,7 @@ class TaskPool:
                 self._effects.add(ReturnTask(delivery, delay_s))
         self._continue()
 
-    def finish(self, lease: Lease, outcome: Outcome) -> None:
+    def finish(self, lease: Lease, outcome: LeaseOutcome) -> None:
         """End a lease whose task is over, and acknowledge the task."""
         self._end(lease, outcome)
         self._forget_task(lease.key)
@@ -258,7 +258,7 @@ class TaskPool:
             self._speeds.learn(holder.speed)
         self.reputation.credit(lease.record.client, lease.record.token, lease.done_at)
 
-    def _end(self, lease: Lease, outcome: Outcome | None) -> None:
+    def _end(self, lease: Lease, outcome: LeaseOutcome | None) -> None:
         lease.committing = False
         self.leases.end(lease, outcome)
         self._uploads.end(lease)
@@ -269,7 +269,7 @@ class TaskPool:
         """End the leases of a task, a round or a run that is over, except those whose update is being committed."""
         for lease in self.leases.within(ended):
             if not lease.committing:
-                reason = self._runs.is_over(lease.key, lease.record.sequence) or "the task is over"
+                reason = self._runs.why_over(lease.key, lease.record.sequence) or "the task is over"
                 self.finish(lease, "revoked")
                 self.send(lease, TaskRevoked(lease=lease.id, reason=reason))
 
@@ -284,7 +284,7 @@ class TaskPool:
         """Start to distribute tasks, now that the gateway has read the stream."""
         self.is_caught_up = True
         for lease in self.leases:
-            if self._runs.is_over(lease.key, lease.record.sequence):
+            if self._runs.why_over(lease.key, lease.record.sequence):
                 self.revoke(lease.key)
         self.fetch()
 
@@ -330,7 +330,7 @@ class TaskPool:
             ahead = min(len(self._kept), MAX_FETCH) if count else 0
             self._effects.add(FetchTasks(max(1, count, ahead), FETCH_S if count else SWEEP_S))
 
-    def fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
+    def lease_fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
         """Lease the fetched tasks to waiting clients.
 
         Finished tasks are acknowledged. Tasks without a client go back to the broker, or are kept if they are in the
@@ -363,7 +363,7 @@ class TaskPool:
         key = key_of(task)
         self._offered.discard(key)
         holders = self.leases.holders(key)
-        if self._runs.is_over(key, delivery.stored.sequence):
+        if self._runs.why_over(key, delivery.stored.sequence):
             self._deliveries.pop(key, None)
             self._forget_task(key)
             self._effects.add(AckTask(delivery))

@@ -39,9 +39,9 @@ HELLO_S = 5.0
 """Seconds that a handshake may take. Until it ends, a connection without a valid token occupies a slot."""
 MAX_OUTDATED = 1_000
 """Maximum number of clients of earlier versions whose names are remembered, to show the operator their number."""
-_BROWSER = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")
-_NATIVE = frozenset({"onnxruntime-training native", "synthetic native"})
-_ANY_NATIVE = _NATIVE | {"onnxruntime native", "onnxruntime native, converted"}
+_BROWSER_ENGINE = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")
+_NATIVE_ENGINES = frozenset({"onnxruntime-training native", "synthetic native"})
+_ANY_NATIVE = _NATIVE_ENGINES | {"onnxruntime native", "onnxruntime native, converted"}
 
 
 class Presence:
@@ -115,7 +115,7 @@ class Presence:
     def handshake(self, connection: ClientSession, hello: Hello, *, has_methods: bool = False) -> None:
         """Check the versions in a ``hello`` and request a check of its token.
 
-        The gateway then calls ``admitted`` or ``turned_away``.
+        The gateway then calls ``admit`` or ``turned_away``.
 
         Args:
             has_methods: whether an open run has a method that clients of earlier versions lack.
@@ -137,7 +137,7 @@ class Presence:
         connection.busy = False
         self.refuse(connection, ProtocolError(error.code, error.message), now)
 
-    def admitted(
+    def admit(
         self, connection: ClientSession, hello: Hello, grant: Grant, now: float, brought: Iterable[LeaseRecord] = ()
     ) -> None:
         """Welcome a client whose token allows training, or refuse it because of its name, a limit or a ban.
@@ -221,9 +221,9 @@ def why_outdated(hello: Hello) -> str | None:
     """
     if "speed" in hello.model_fields_set:
         return None
-    if _BROWSER.fullmatch(hello.engine):
+    if _BROWSER_ENGINE.fullmatch(hello.engine):
         return "this page is older than its gateway and cannot do the tasks: reload the page"
-    if hello.engine in _NATIVE:
+    if hello.engine in _NATIVE_ENGINES:
         return "this client is older than its gateway and cannot do the tasks: install the gateway's version of fedbus"
     return None
 

@@ -332,7 +332,7 @@ class Runs:
         run = self._open.get(name)
         return (run.rounds.get(number) if run is not None else None) or _Round()
 
-    def is_over(self, key: TaskKey, sequence: int) -> str | None:
+    def why_over(self, key: TaskKey, sequence: int) -> str | None:
         """Return why the task needs no update any more, or None if it does.
 
         ``sequence`` is the stream sequence of the task's event.
@@ -378,7 +378,7 @@ class Runs:
         published.add(attempt)
         return True
 
-    def not_rejected(self, key: TaskKey, attempt: str) -> None:
+    def undo_rejection(self, key: TaskKey, attempt: str) -> None:
         """Undo ``may_reject`` after the rejection could not be published."""
         self._round(key[0], key[1]).rejections[key[2]].discard(attempt)
 

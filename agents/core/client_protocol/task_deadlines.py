@@ -35,7 +35,7 @@ OTHERS_DELAY_S = 0.5
 FIRST_DELAY_S, MAX_DELAY_S = 1.0, 8.0
 """First and longest delay in seconds until a declined task is delivered again, if all clients that can probably do it
 have declined it. The delay doubles each time."""
-WINDOW = 100
+DURATIONS_WINDOW = 100
 """Number of latest durations per run that count, so that the timeouts follow a run whose tasks become slower or
 faster."""
 MAX_RUNS = 64
@@ -146,7 +146,7 @@ class TaskDeadlines:
 
     def learn(self, run: str, duration_s: float) -> None:
         """Record the duration of a task whose update was accepted."""
-        durations = self._durations.setdefault(run, deque(maxlen=WINDOW))
+        durations = self._durations.setdefault(run, deque(maxlen=DURATIONS_WINDOW))
         durations.append(duration_s)
         self._durations.move_to_end(run)
         while len(self._durations) > MAX_RUNS:

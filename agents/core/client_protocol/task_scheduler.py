@@ -30,14 +30,14 @@ from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.task_deadlines import DeclinedTasks
 from fedbus.agents.core.schemas.events import TaskAssigned
 
-REMEMBERED = 4096
+MAX_REPUTATIONS = 4096
 """Maximum number of clients, and of tokens, whose faults are remembered. The entry with the oldest change is forgotten
 first."""
 FIRST_SLOTS = 8
 """Maximum number of tasks for a client that is not proven. If it does nothing, only these tasks wait for it."""
 FAULTS_PER_HALVING = 4
 """Faults that halve a token's capacity. One fault halves a client's, but a token's faults come from many clients."""
-WINDOW = 100
+SPEEDS_WINDOW = 100
 """Number of latest accepted updates that count. The median speed of their clients is the usual speed."""
 MAX_HALVINGS = 2
 """Maximum result of ``Speeds.halvings``. So all devices of at most a quarter of the usual speed are treated alike."""
@@ -85,7 +85,7 @@ class Reputation:
         """Remove a fault for an accepted update. ``done_at`` is the time at which its upload was complete."""
         self._accepted_at.pop(client, None)
         self._accepted_at[client] = done_at
-        while len(self._accepted_at) > REMEMBERED:
+        while len(self._accepted_at) > MAX_REPUTATIONS:
             self._accepted_at.popitem(last=False)
         _change(self._clients, client, -1)
         _change(self._tokens, token, -1)
@@ -120,7 +120,7 @@ def _change(faults: OrderedDict[str, int], name: str, by: int) -> None:
     count = faults.pop(name, 0) + by
     if count > 0:
         faults[name] = count
-    while len(faults) > REMEMBERED:
+    while len(faults) > MAX_REPUTATIONS:
         faults.popitem(last=False)
 
 
@@ -132,7 +132,7 @@ class Speeds:
     """
 
     def __init__(self) -> None:
-        self._latest: deque[float] = deque(maxlen=WINDOW)
+        self._latest: deque[float] = deque(maxlen=SPEEDS_WINDOW)
         self._usual: float | None = None
 
     def learn(self, speed: float | None) -> None:

@@ -3,7 +3,7 @@
 1. ``begin`` finds the lease and checks the size. It may wait until the gateway has read the round's plan.
 2. If the first frame does not contain the bytes, ``Uploads`` receives them in chunks, and ``complete`` follows.
 3. The gateway *commits* the update: it checks the bytes, stores them and publishes ``update.submitted``.
-4. ``committed`` accepts the update. At any step it may be rejected instead, which ends in ``rejected``.
+4. ``finish_commit`` accepts the update. At any step it may be rejected instead, which ends in ``rejected``.
 
 This module does no I/O itself. It queues *effects*, such as ``CommitUpdate``, which the gateway performs.
 """
@@ -36,7 +36,7 @@ from fedbus.agents.core.rounds.update_checks import Expected, UpdateRefusedError
 from fedbus.agents.core.schemas.events import UpdateRejected
 
 log = logging.getLogger(__name__)
-PARALLEL = 8
+MAX_PARALLEL_COMMITS = 8
 """Maximum number of chunked updates that are committed at the same time. Each large one takes a thread."""
 MAX_WHOLE_BYTES = 64 << 20
 """Bytes of updates from single frames that are committed at the same time. They are in memory, so above this limit a
@@ -79,7 +79,7 @@ class Updates:
         self._runs = runs
         self._files_in_commit = self._bytes_in_commit = 0
         self._waiting: deque[tuple[Upload, UploadCommit | WholeUpdate]] = deque()
-        """Complete updates in files, which wait until fewer than ``PARALLEL`` are being committed."""
+        """Complete updates in files, which wait until fewer than ``MAX_PARALLEL_COMMITS`` are being committed."""
         self.accepted = self.rejected_count = self.unrecorded = self.whole_bytes = 0
 
     def begin(
@@ -150,14 +150,14 @@ class Updates:
                 upload.at_work = upload.connection.busy = True
 
     def _start_waiting(self) -> None:
-        while self._waiting and self._files_in_commit < PARALLEL:
+        while self._waiting and self._files_in_commit < MAX_PARALLEL_COMMITS:
             self._files_in_commit += self._start(*self._waiting.popleft())
 
     def _start(self, upload: Upload, message: UploadCommit | WholeUpdate) -> bool:
         """Return False if the update is rejected immediately: its task is over, or its round has no known plan."""
         lease = upload.lease
         try:
-            if (reason := self._runs.is_over(lease.key, lease.record.sequence)) is not None:
+            if (reason := self._runs.why_over(lease.key, lease.record.sequence)) is not None:
                 raise UpdateRefusedError("stale", reason)
             expected = self._expected(lease)
         except UpdateRefusedError as error:
@@ -166,7 +166,7 @@ class Updates:
         self._effects.add(CommitUpdate(upload, message.metrics, expected, self._pool.cause(lease), message.seals))
         return True
 
-    def committed(self, upload: Upload, error: Result) -> None:
+    def finish_commit(self, upload: Upload, error: Result) -> None:
         """Process the result of a ``CommitUpdate``.
 
         Args:
@@ -271,12 +271,12 @@ class Updates:
         self.unrecorded += not written
         self._effects.add(PublishRejection(event, lease, asker, written=written))
 
-    def rejected(self, effect: PublishRejection, now: float, *, published: bool) -> None:
+    def finish_rejection(self, effect: PublishRejection, now: float, *, published: bool) -> None:
         """Process the result of a ``PublishRejection``. ``published`` is False if the event could not be stored."""
         event, lease = effect.event, effect.lease
         message = UploadRejected(lease=lease.id, upload=lease.upload, code=event.code, reason=event.reason)
         if not published:
-            self._runs.not_rejected(lease.key, event.attempt)
+            self._runs.undo_rejection(lease.key, event.attempt)
         if effect.asker is not None:
             effect.asker.busy = False
             self._effects.send(effect.asker, message)

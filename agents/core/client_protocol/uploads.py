@@ -77,7 +77,7 @@ class Uploads:
         upload.at_work = connection.busy = True
         self._effects.add(WriteChunk(upload, offset, data))
 
-    def performed(self, step: OpenUpload | WriteChunk, result: Result) -> None:
+    def take_result(self, step: OpenUpload | WriteChunk, result: Result) -> None:
         """Send the client the offset at which to continue, after its file was opened or a chunk was written.
 
         Raises:

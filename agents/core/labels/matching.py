@@ -45,9 +45,16 @@ _ARTICLES = re.compile(r"^(?:(?:a|an|the|some)\s+)+")
 _NEGATION = re.compile(
     r"\b(?:not|no|neither|nor|cannot|can t|isn t|doesn t|don t|unable|none|unknown|unsure|unclear)\b"
 )
-_UNKNOWN = frozenset({"", "n a", "na", "idk", "null", "other", "others", "something else", "dunno"})
+_UNKNOWN_ANSWERS = frozenset({"", "n a", "na", "idk", "null", "other", "others", "something else", "dunno"})
 
-_IRREGULAR = {"man": "men", "mouse": "mice", "goose": "geese", "tooth": "teeth", "foot": "feet", "child": "children"}
+_IRREGULAR_PLURALS = {
+    "man": "men",
+    "mouse": "mice",
+    "goose": "geese",
+    "tooth": "teeth",
+    "foot": "feet",
+    "child": "children",
+}
 """Irregular endings, also of longer words, such as "fireman" and "firemen"."""
 _TO_VES = ("wolf", "elf", "calf", "half", "leaf", "loaf", "knife", "wife", "life", "scarf", "dwarf", "hoof", "thief")
 """Endings whose "f" or "fe" becomes "ves"."""
@@ -130,7 +137,7 @@ class LabelMatcher:
         key = normalise(text)
         if same_name := self._named(key):
             return _one_of(same_name, "synonym")
-        if key in _UNKNOWN or _NEGATION.search(key):
+        if key in _UNKNOWN_ANSWERS or _NEGATION.search(key):
             return Rejected("unknown", self._candidates(key))
         if named := self._named_parts(text):
             return _one_of(named, "synonym")
@@ -237,7 +244,9 @@ def plurals_of_word(word: str) -> frozenset[str]:
     if word.endswith(_TO_VES):
         spellings.add(f"{word.removesuffix('e')[:-1]}ves")
     spellings |= {
-        word.removesuffix(singular) + plural for singular, plural in _IRREGULAR.items() if word.endswith(singular)
+        word.removesuffix(singular) + plural
+        for singular, plural in _IRREGULAR_PLURALS.items()
+        if word.endswith(singular)
     }
     return frozenset(spellings)
 

@@ -34,7 +34,7 @@ from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 
 MAX_SIDE = 1024
 """Largest height or width in pixels. Positions then fit signed 32-bit integers in all implementations."""
-_GOLDEN = np.uint32(0x9E3779B9)
+_GOLDEN_STEP = np.uint32(0x9E3779B9)
 """2**32 divided by the golden ratio, which spreads consecutive counters evenly."""
 _FLIP, _SHIFT_X, _SHIFT_Y, _ROTATION, _ZOOM, _BRIGHTNESS, _CONTRAST = range(7)
 
@@ -50,7 +50,7 @@ def mix(x: NDArray[np.uint32]) -> NDArray[np.uint32]:
 
 def drawn(seed: int, counter: NDArray[np.int64]) -> NDArray[np.uint32]:
     """Return 32 pseudorandom bits for each counter. Different counters below 2**32 get different bits."""
-    return mix(mix(np.full(1, seed, np.uint32)) + counter.astype(np.uint32) * _GOLDEN)
+    return mix(mix(np.full(1, seed, np.uint32)) + counter.astype(np.uint32) * _GOLDEN_STEP)
 
 
 def _below(seed: int, image: NDArray[np.int64], copy: NDArray[np.int64], slot: int, n: int) -> NDArray[np.int64]:

@@ -25,7 +25,7 @@ from fedbus.bus.errors import FedbusError
 
 MAX_WEIGHT = 2**29
 """Largest weight of an update: the product with a 24-bit float32 mantissa is then exact in float64."""
-_LIMIT = 2.0**63
+_SUM_LIMIT = 2.0**63
 """The magnitude of a sum must stay below this, so that it fits into an int64."""
 _BLOCK = 1 << 18
 """Values processed at a time: few enough for the CPU's cache, and enough that threads rarely wait for each other."""
@@ -118,7 +118,7 @@ class FixedPointSum:
             return False
         factors = np.array(weights, np.float64)[:, None] * 2.0**FRACTION_BITS
         magnitude = self._magnitude + sum(largest * factor + 1.0 for factor in factors[:, 0].tolist())
-        if magnitude >= _LIMIT or largest * factors.max(initial=0.0) >= 2.0**51 or min(weights, default=0) < 0:
+        if magnitude >= _SUM_LIMIT or largest * factors.max(initial=0.0) >= 2.0**51 or min(weights, default=0) < 0:
             return False
         with np.errstate(invalid="ignore"):
             # A comparison with NaN is false.
@@ -205,7 +205,7 @@ class FixedPointSum:
         return largest * weight * 2.0**FRACTION_BITS + 1.0
 
     def _check_bound(self, magnitude: float) -> None:
-        if magnitude >= _LIMIT:
+        if magnitude >= _SUM_LIMIT:
             raise AggregationOverflowError(
                 f"the updates' weighted sum could reach {magnitude / 2**FRACTION_BITS:.3g}, past 2**31",
                 hint="limit the updates (--max-update-norm) or use smaller weights",
@@ -231,7 +231,7 @@ class FixedPointSum:
         """
         where, values = part
         largest = finite_largest(values)
-        if self._magnitude + self._magnitude_of(largest, weight) < _LIMIT:
+        if self._magnitude + self._magnitude_of(largest, weight) < _SUM_LIMIT:
             self._accumulate(where, values, sign * weight, largest, scratch)
         return largest
 

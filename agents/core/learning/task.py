@@ -231,7 +231,7 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
     ]
 
 
-class Step(NamedTuple):
+class StepBatch(NamedTuple):
     """The features and targets of a training step, and how many of its examples count as trained."""
 
     features: Tensor
@@ -239,7 +239,7 @@ class Step(NamedTuple):
     counted: int
 
 
-def _training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskType) -> Iterator[Step]:
+def _training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskType) -> Iterator[StepBatch]:
     """Yield the training steps of a user, in all epochs or until the task is over.
 
     The caller takes each step before it asks for the next one.
@@ -255,14 +255,14 @@ def _training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskTyp
             return
 
 
-def _with_joined_repetitions(steps: Iterable[Step]) -> Iterator[Step]:
+def _with_joined_repetitions(steps: Iterable[StepBatch]) -> Iterator[StepBatch]:
     """Join the steps that only repeat examples. For a large head, one example takes nearly as long as many."""
     for is_repetition, group in groupby(steps, lambda step: not step.counted):
         if not is_repetition:
             yield from group
         while part := list(islice(group, MAX_JOINED)):
             features, targets, _ = zip(*part, strict=True)
-            yield Step(np.concatenate(features), np.concatenate(targets), 0)
+            yield StepBatch(np.concatenate(features), np.concatenate(targets), 0)
 
 
 def _metrics(
@@ -311,17 +311,17 @@ def _finite_or_none(loss: float) -> float | None:
     return loss if math.isfinite(loss) else None
 
 
-def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epochs: int) -> Iterator[Step]:
+def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epochs: int) -> Iterator[StepBatch]:
     """Yield the steps of all epochs. ``batches`` returns the batches of an epoch.
 
     The features of augmented copies (``Batch.made``) are computed in the first epoch and kept for the others if those
     of the user's own examples are kept, too.
     """
 
-    def step_of(batch: Batch) -> Step:
-        return Step(features.of(batch), batch.targets, len(batch.targets) - batch.repeated)
+    def step_of(batch: Batch) -> StepBatch:
+        return StepBatch(features.of(batch), batch.targets, len(batch.targets) - batch.repeated)
 
-    steps: list[Step] = []
+    steps: list[StepBatch] = []
     for batch in batches():
         step = step_of(batch)
         if features.are_kept and epochs > 1:

@@ -6,7 +6,7 @@ al. 2019, arXiv 1905.02383), whose ε follows from Balle and Wang 2018 (arXiv 18
 discrete, but its standard deviation is at least 4,000 steps, where the difference is far below the rounding of ε.
 
 If the user's uploads are replaced by any others, they differ by up to twice the clip norm. The ε for that is the one of
-half the noise. The page states it for a person's own examples.
+half the noise. The browser client states it for a person's own examples.
 
 Only one helper's noise counts, because the others may cheat. Sampling earns nothing, because the log names the users
 of each round. Results are rounded to the safe side, which also hides differences between CPUs.

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from pydantic import Field
 
 from fedbus.agents.core.privacy.reconstruction import (
-    REBUILT,
+    REBUILT_CORRELATION,
     Finding,
     Match,
     best_matches,
@@ -27,15 +27,15 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.schemas.values import Frozen
 
-MAX_SHOWN = 5
+MAX_SHOWN_IMAGES = 5
 """Most images of a user that an audit shows."""
-PROVES_NOTHING = "This proves nothing: a stronger attack may find more."
-METHOD = (
+NO_PROOF_NOTE = "This proves nothing: a stronger attack may find more."
+METHOD_NOTES = (
     "The attack reads only the recorded updates and the model's description. It gets one candidate from each neuron of "
     "the first layer. The true images only pick the closest candidate and score it, by correlation.",
     "A match is closer to the true image than random pixels get, and closer to it than to any of {strangers} of "
-    f"strangers (held-out ones). From {REBUILT} it counts as rebuilt, and below as traces. As a control, the "
-    "strangers' images are scored in the same way. The mean image needs no attack.",
+    f"strangers (held-out ones). From {REBUILT_CORRELATION} it counts as rebuilt, and below as traces. As a control, "
+    "the strangers' images are scored in the same way. The mean image needs no attack.",
 )
 
 
@@ -144,18 +144,18 @@ def audit_of(evidence: Evidence) -> Audit:
     scored = [own for own, _ in attacked if own]
     baselines = [match.baseline for match in scored[0]] if scored else []
     closest = np.max([[match.correlation for match in own] for own in scored], axis=0) if scored else np.zeros(0)
-    shown = sorted(np.argsort(-closest, kind="stable")[:MAX_SHOWN].tolist())
+    shown = sorted(np.argsort(-closest, kind="stable")[:MAX_SHOWN_IMAGES].tolist())
     columns = [_column(source, *matches, shown) for source, matches in zip(evidence.sources, attacked, strict=True)]
     upload = evidence.sources[0].values
     raised = None if evidence.is_protected or upload is None else raised_classes(upload, manifest, evidence.rates)
     seen = columns if evidence.is_protected else columns[:1]
     has_pixels = any(column.has_leak for column in seen)
-    verdict = [_pixels_verdict(evidence, seen) if layer else _NO_LAYER, _labels_verdict(evidence, raised)]
+    verdict = [_pixels_verdict(evidence, seen) if layer else _NO_LAYER_VERDICT, _labels_verdict(evidence, raised)]
     notes = list(evidence.notes)
     if layer is not None:
         if len(shown) < len(images):
             notes.insert(0, f"These are the {len(shown)} of {len(images)} images that came out best.")
-        notes += [text.format(strangers=f"{len(evidence.strangers):,} images") for text in METHOD]
+        notes += [text.format(strangers=f"{len(evidence.strangers):,} images") for text in METHOD_NOTES]
     if has_pixels:
         notes.append("Other models and settings leak more or less. Where nothing came out, that proves nothing.")
     first = f"{layer.shape[1]} pixel values to {layer.shape[0]} neurons" if layer else "not a trained linear layer"
@@ -165,7 +165,7 @@ def audit_of(evidence: Evidence) -> Audit:
         user=evidence.user,
         is_protected=evidence.is_protected,
         has_leak=has_pixels or 2 * len({*(raised or ())} & {*evidence.labels}) > len(raised or ()),
-        verdict=" ".join(filter(None, [*verdict, "" if has_pixels else PROVES_NOTHING])),
+        verdict=" ".join(filter(None, [*verdict, "" if has_pixels else NO_PROOF_NOTE])),
         settings=(
             ("model", f"{manifest.name}, {manifest.trainable_count:,} trained parameters"),
             ("first layer", first),
@@ -177,7 +177,7 @@ def audit_of(evidence: Evidence) -> Audit:
         baseline=_median(baselines) if baselines else None,
         images=tuple(
             AuditImage(
-                label=spec.classes[evidence.labels[at]], baseline=round(baselines[at], 3), pixels=_text(images[at])
+                label=spec.classes[evidence.labels[at]], baseline=round(baselines[at], 3), pixels=_as_base64(images[at])
             )
             for at in shown
         ),
@@ -187,7 +187,9 @@ def audit_of(evidence: Evidence) -> Audit:
     )
 
 
-_NO_LAYER = "No pixels came out: this attack needs a trained linear layer that takes the image, and the model has none."
+_NO_LAYER_VERDICT = (
+    "No pixels came out: this attack needs a trained linear layer that takes the image, and the model has none."
+)
 
 
 def _column(source: Source, own: Sequence[Match], strangers: Sequence[Match], shown: Sequence[int]) -> AuditColumn:
@@ -208,7 +210,7 @@ def _column(source: Source, own: Sequence[Match], strangers: Sequence[Match], sh
             AuditPicture(
                 correlation=round(own[at].correlation, 3),
                 finding=own[at].finding,
-                pixels="" if source.is_withheld else _text(own[at].picture),
+                pixels="" if source.is_withheld else _as_base64(own[at].picture),
             )
             for at in shown
         ),
@@ -245,5 +247,5 @@ def _median(values: Sequence[float]) -> float:
     return round(float(np.median(values)), 3)
 
 
-def _text(picture: NDArray[np.uint8]) -> str:
+def _as_base64(picture: NDArray[np.uint8]) -> str:
     return base64.b64encode(picture.tobytes()).decode()

@@ -1,8 +1,8 @@
 """Convert an update to integers, and hide them with masks that cancel only in the sum of a round.
 
 An upload in the encoding ``masked`` is ``n + 3`` little-endian 64-bit integers: the ``n`` values of the clipped update
-as ``round(value * 2**32)``, and three numbers of a ``Report``. Masks are added to them modulo 2**64. The integers are
-those of ``FixedPointSum`` for the weight 1, so a sum without noise has the bits of a plain run.
+as ``round(value * 2**32)``, and three numbers of a ``UserReport``. Masks are added to them modulo 2**64. The integers
+are those of ``FixedPointSum`` for the weight 1, so a sum without noise has the bits of a plain run.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ RandomBytes = Callable[[int], bytes]
 """Returns so many random bytes, as ``os.urandom`` does."""
 
 
-class Report(NamedTuple):
+class UserReport(NamedTuple):
     """Three numbers from 0 to 1 that a client sends under its masks, in place of metrics.
 
     Attributes:
@@ -61,14 +61,14 @@ def to_integers(delta: NDArray[np.float32], clip_norm: float, accuracy: float, l
     failed task would be public, and an operator could choose a model that diverges only on certain examples.
 
     Args:
-        accuracy, loss: see ``Report``. Values outside 0 to 1 become the nearest limit.
+        accuracy, loss: see ``UserReport``. Values outside 0 to 1 become the nearest limit.
     """
     delta = np.ascontiguousarray(delta, "<f4")
     try:
         factor = clip_factor(update_norm(delta.view(np.uint8), "float32", len(delta)), clip_norm)
     except NonFiniteUpdateError:
         delta, factor, loss = np.zeros_like(delta), np.float32(0), 1.0
-    report = np.clip(Report(factor is None, accuracy, loss), 0.0, 1.0)
+    report = np.clip(UserReport(factor is None, accuracy, loss), 0.0, 1.0)
     values = np.empty(len(delta) + REPORT_LENGTH, np.float64)
     values[:-REPORT_LENGTH] = delta if factor is None else delta * factor
     values[:-REPORT_LENGTH] *= 2.0**FRACTION_BITS
@@ -111,7 +111,7 @@ def report_deviation(users: int, helpers: int, noise: float) -> float:
     return 2.0 ** (FRACTION_BITS - _REPORT_BITS) * SENSITIVITY * math.sqrt(helpers) * noise / users
 
 
-def mean_report(total: NDArray[np.int64], users: int, clip_norm: float) -> Report:
+def mean_report(total: NDArray[np.int64], users: int, clip_norm: float) -> UserReport:
     """Return the mean of the users' reports from the unmasked sum of their uploads, limited to 0 to 1."""
     means = total[-REPORT_LENGTH:] / (users * clip_norm * 2.0**_REPORT_BITS) + 0.5
-    return Report(*np.clip(means, 0.0, 1.0).tolist())
+    return UserReport(*np.clip(means, 0.0, 1.0).tolist())

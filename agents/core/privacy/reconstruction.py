@@ -19,9 +19,9 @@ from numpy.typing import NDArray
 
 from fedbus.artifacts.manifest import ArtifactManifest, TrainableTensor
 
-REBUILT = 0.98
+REBUILT_CORRELATION = 0.98
 """Correlation from which a candidate counts as the image itself."""
-CHANCE = 0.05
+SIGNIFICANCE_LEVEL = 0.05
 """Traces count as a leak only if strangers would have so many with a smaller probability."""
 _DEVIATIONS = 5
 """Random pixels correlate with an image by ``1 / sqrt(values)`` or so. A match needs this multiple of it."""
@@ -40,7 +40,7 @@ class Match(NamedTuple):
         picture: the candidate, uint8 [height, width, channels], with its contrast stretched to the whole range.
         baseline: the correlation of the image with the strangers' mean image, which needs no attack.
         finding: ``no match`` unless the candidate is closer to the image than to that of any stranger, and closer than
-            random pixels get. Otherwise ``rebuilt`` from a correlation of ``REBUILT``, and ``traces`` below it.
+            random pixels get. Otherwise ``rebuilt`` from ``REBUILT_CORRELATION``, and ``traces`` below it.
     """
 
     picture: NDArray[np.uint8]
@@ -95,7 +95,7 @@ def best_matches(
     signed = compared @ _unit(pictures).T
     correlations = np.abs(signed)
     baselines = compared @ _unit(strangers.mean(axis=0, keepdims=True))[0]
-    by_chance = min(REBUILT, _DEVIATIONS / math.sqrt(compared.shape[1]))
+    by_chance = min(REBUILT_CORRELATION, _DEVIATIONS / math.sqrt(compared.shape[1]))
     needed = np.maximum(correlations[len(images) :].max(axis=0), by_chance)
     drawn, matches = _stretched(pictures), []
     negatives = 255 - drawn
@@ -104,7 +104,7 @@ def best_matches(
         finding: Finding = "no match"
         # A stranger's image competes with the other strangers' images. It passes if it is the closest itself.
         if correlations[index, best] >= needed[best]:
-            finding = "rebuilt" if correlation >= REBUILT else "traces"
+            finding = "rebuilt" if correlation >= REBUILT_CORRELATION else "traces"
         matches.append(Match((drawn if signed[index, best] >= 0 else negatives)[best], correlation, baseline, finding))
     return matches[: len(images)], matches[len(images) :]
 
@@ -113,7 +113,7 @@ def exceeds_chance(matched: int, images: int, false_alarms: int, strangers: int)
     """Return whether so many matches are unlikely for a user whose images match only as often as the strangers' do."""
     rate = (false_alarms + 1) / (strangers + 1)
     fewer = sum(math.comb(images, count) * rate**count * (1 - rate) ** (images - count) for count in range(matched))
-    return 1 - fewer < CHANCE
+    return 1 - fewer < SIGNIFICANCE_LEVEL
 
 
 def _unit(pictures: NDArray[np.floating] | NDArray[np.uint8]) -> NDArray[np.float32]:

@@ -77,10 +77,10 @@ class AsynchronousRound(RoundState):
         is_earlier = isinstance(data, UpdateSubmitted | UpdateRejected) and data.round < self.round
         return is_earlier or super()._concerns(data)
 
-    def _submitted(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
+    def _fold_update(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
         if (known := self.surplus.get(update.user)) is not None and known.sequence == stored.sequence:
             return known
-        verdict = super()._submitted(stored, update)
+        verdict = super()._fold_update(stored, update)
         if isinstance(verdict, PendingUpdate) and self.plan is not None and len(self.counted) > self.plan.quorum:
             self.surplus[update.user] = self.counted.pop(update.user)
         return verdict
@@ -99,12 +99,12 @@ class AsynchronousRound(RoundState):
     def _has(self, user: str) -> bool:
         return user in self.counted or user in self.surplus or user in self.excluded
 
-    def _rejected(self, rejected: UpdateRejected) -> None:
+    def _fold_rejection(self, rejected: UpdateRejected) -> None:
         if self.round - rejected.round > self.max_staleness:
             # The task is over, and its user may have a new one.
             self.published_attempts.add(rejected.attempt)
             return
-        super()._rejected(rejected)
+        super()._fold_rejection(rejected)
         if self.open and self.plan is not None and self.surplus and len(self.counted) < self.plan.quorum:
             user = min(self.surplus, key=lambda user: self.surplus[user].sequence)
             self.counted[user] = self.surplus.pop(user)
@@ -239,7 +239,7 @@ class RoundRouter:
                 self._open_tasks.remove((data.round, data.user))
                 return self._collect(stored.sequence, stored)
             case UpdateRejected():
-                return self._rejected(stored, data)
+                return self._fold_rejection(stored, data)
             case RoundClosed() | RoundFailed():
                 self._end(data)
             case _:
@@ -262,7 +262,7 @@ class RoundRouter:
         self._undecided.append((position, stored))
         return () if self._collecting is None else (self._collecting,)
 
-    def _rejected(self, stored: Stored, data: UpdateRejected) -> tuple[int, ...]:
+    def _fold_rejection(self, stored: Stored, data: UpdateRejected) -> tuple[int, ...]:
         """Return the round of the rejected update, or of a task that no client can do."""
         if (sequence := sequence_in(data.attempt)) is None:
             if data.code == "refused":

@@ -29,7 +29,7 @@ from fedbus.agents.core.strategies.strategy import (
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
 
-MAX_TOGETHER = 1 << 18
+MAX_BATCHED_PARAMETERS = 1 << 18
 """Parameters of the largest model whose updates are added together. For larger ones, the time for calls is small, and
 the copies would need much memory."""
 
@@ -56,7 +56,7 @@ class RoundSum:
     def add_together(self, updates: Sequence[tuple[PendingUpdate, Buffer]]) -> bool:
         """Add small updates at once, or return False without adding any."""
         plan = self._state.plan
-        if plan is None or plan.largest_value is None or len(updates) < 2 or self._parameters > MAX_TOGETHER:
+        if plan is None or plan.largest_value is None or len(updates) < 2 or self._parameters > MAX_BATCHED_PARAMETERS:
             return False
         if self._config.encoding != "float32" or any(
             self.has(pending) or self.limit.of(pending) is not None or self.scale_of(pending) is not None

@@ -192,9 +192,9 @@ class RoundState:
             case TaskAssigned():
                 self.tasks.add(data.user)
             case UpdateSubmitted():
-                verdict = self._submitted(stored, data)
+                verdict = self._fold_update(stored, data)
             case UpdateRejected():
-                self._rejected(data)
+                self._fold_rejection(data)
             case RoundExtended():
                 if self.open and data.extension == self.extensions + 1:
                     self.extensions, self.deadline = data.extension, data.deadline
@@ -227,7 +227,7 @@ class RoundState:
         """Return whether an event of the run can change the state of this round."""
         return data.round == self.round
 
-    def _submitted(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
+    def _fold_update(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
         counted = self.counted.get(update.user)
         if counted is not None and counted.sequence == stored.sequence:
             return counted
@@ -276,7 +276,7 @@ class RoundState:
         """Return the rejections without an ``update.rejected`` in the stream, in the order of their updates."""
         return [self.refused[at] for at in sorted(self.refused) if attempt_of(at) not in self.published_attempts]
 
-    def _rejected(self, rejected: UpdateRejected) -> None:
+    def _fold_rejection(self, rejected: UpdateRejected) -> None:
         self.published_attempts.add(rejected.attempt)
         if rejected.code not in HARMLESS_REJECTIONS and self.open:
             self.rejected.setdefault(rejected.user, rejected.reason or rejected.code)

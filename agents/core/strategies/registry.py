@@ -27,7 +27,7 @@ ALLOWED = "FEDBUS_STRATEGIES"
 """Environment variable: a comma-separated list of the modules, or classes as ``module:Class``, that runs may import."""
 _SOURCES: dict[str, bytes] = {}
 """The source of each user-defined module as it was imported last, to notice that its file has changed."""
-_GIVEN: dict[str, type[AnyStrategy]] = {}
+_GIVEN_CLASSES: dict[str, type[AnyStrategy]] = {}
 """The classes that this program has passed to ``name_of``, by name. Nothing has to be imported for them."""
 _CLIENT_METHODS = {"fedprox": "--proximal 0.1", "fedper": "--personal NAME", "ditto": "--ditto 0.1"}
 """Methods that other frameworks list as strategies, with their options."""
@@ -109,7 +109,7 @@ def name_of(strategy_class: type[AnyStrategy]) -> str:
     """
     name = f"{strategy_class.__module__}:{strategy_class.__name__}"
     _check_class(name, strategy_class)
-    _GIVEN[name] = strategy_class
+    _GIVEN_CLASSES[name] = strategy_class
     return name
 
 
@@ -157,8 +157,8 @@ def _import_latest(name: str) -> ModuleType:
 
 
 def _user_class(name: str) -> type[AnyStrategy]:
-    if name in _GIVEN:
-        return _GIVEN[name]
+    if name in _GIVEN_CLASSES:
+        return _GIVEN_CLASSES[name]
     match = _CLASS_PATH.fullmatch(name)
     if match is None:
         hint = f"use {', '.join(built_in())}, or your own class as module:Class"

@@ -17,8 +17,8 @@ from fedbus.data.plots import drawable, without_glyph_warnings
 
 SOFTWARE = "fedbus audit-privacy"
 """Text near the beginning of each file, by which the command recognises its own ones."""
-_INK, _SOFT, _BAD, _EMPTY = "#171a26", "#555c72", "#b42318", "#f0f1f7"
-_COLOURS = {"rebuilt": _BAD, "traces": "#b4490b", "no match": _SOFT}
+_INK, _GREY, _RED, _EMPTY_FILL = "#171a26", "#555c72", "#b42318", "#f0f1f7"
+_COLOURS = {"rebuilt": _RED, "traces": "#b4490b", "no match": _GREY}
 _MARGIN, _SIDE, _COLUMN, _ROW, _WIDTH = 28, 170, 214, 204, 1240
 """Pixels: the margin, the side of a picture, the distances of columns and of rows, and the width of the whole."""
 _DPI = 72
@@ -29,13 +29,13 @@ def audit_picture(audit: Audit) -> bytes:
     sheet = _Sheet(audit)
     title = f"{audit.user} in round {audit.round} of {audit.run}: protection {'on' if audit.is_protected else 'off'}"
     top = sheet.write(_MARGIN, _MARGIN, title, 110, size=21, weight="bold") + 6
-    top = sheet.write(_MARGIN, top, audit.verdict, 140, size=16, color=_BAD if audit.has_leak else _INK) + 22
+    top = sheet.write(_MARGIN, top, audit.verdict, 140, size=16, color=_RED if audit.has_leak else _INK) + 22
     left, bottom = (_MARGIN + 4 * _COLUMN + 8, sheet.columns(top)) if audit.columns else (_MARGIN, top)
     letters = 46 if audit.columns else 150
     for name, value in audit.settings:
         top = sheet.write(left, sheet.write(left, top, name, letters, weight="bold"), value, letters) + 7
     for note in audit.notes:
-        top = sheet.write(left, top + 7, note, letters + 4, size=12, color=_SOFT)
+        top = sheet.write(left, top + 7, note, letters + 4, size=12, color=_GREY)
     return sheet.png(max(top, bottom) + _MARGIN)
 
 
@@ -69,19 +69,19 @@ class _Sheet:
             f"the mean image, which is no secret, reaches {audit.baseline:.2f}",
             28,
             size=12,
-            color=_SOFT,
+            color=_GREY,
         )
         for index, column in enumerate(audit.columns, 1):
             left = _MARGIN + index * _COLUMN
-            self.write(left, self.write(left, top, column.title, 30, weight="bold"), column.origin, 32, 12, color=_SOFT)
+            self.write(left, self.write(left, top, column.title, 30, weight="bold"), column.origin, 32, 12, color=_GREY)
             if not column.pictures:
                 self._blank(left, first, below - first - _ROW + _SIDE, "nothing to attack")
             for row, picture in enumerate(column.pictures):
                 self._picture(left, first + row * _ROW, picture.pixels)
                 score = f"{picture.correlation:.2f}: {picture.finding}"
                 self.write(left, first + row * _ROW + _SIDE + 4, score, 30, color=_COLOURS[picture.finding])
-            after = self.write(left, below, column.result, 26, weight="bold", color=_BAD if column.has_leak else _INK)
-            self.write(left, after, column.control, 27, size=12, color=_SOFT)
+            after = self.write(left, below, column.result, 26, weight="bold", color=_RED if column.has_leak else _INK)
+            self.write(left, after, column.control, 27, size=12, color=_GREY)
         return below + 60
 
     def png(self, height: float) -> bytes:
@@ -105,5 +105,5 @@ class _Sheet:
         self._axes.imshow(colours, extent=extent, interpolation="nearest", aspect="auto")
 
     def _blank(self, left: float, top: float, height: float, text: str) -> None:
-        self._axes.add_patch(Rectangle((left, top), _SIDE, height, color=_EMPTY))
-        self.write(left + _SIDE / 2, top + height / 2 - 9, text, 30, color=_SOFT, ha="center")
+        self._axes.add_patch(Rectangle((left, top), _SIDE, height, color=_EMPTY_FILL))
+        self.write(left + _SIDE / 2, top + height / 2 - 9, text, 30, color=_GREY, ha="center")

@@ -34,7 +34,13 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
 from fedbus.agents.tools.analysis.replay.outcome import Replay, first_start
-from fedbus.agents.tools.analysis.replay.rounds import LOST, AggregatorReplay, DispatcherReplay, DryRun, state_digest
+from fedbus.agents.tools.analysis.replay.rounds import (
+    LOST_OBJECT_CODES,
+    AggregatorReplay,
+    DispatcherReplay,
+    DryRun,
+    state_digest,
+)
 from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -281,7 +287,7 @@ async def _check_round(
         needed += [(f"update of {one.update.user}", one.update.update, one.sequence) for one in accepted]
         sums = state.answers.sums if state.answers else {}
         needed += [(f"sum of the helper {name}", answer.sum, None) for name, answer in sums.items()]
-    if state.failed is not None and state.failed.code in LOST:
+    if state.failed is not None and state.failed.code in LOST_OBJECT_CODES:
         needed += [("base model", state.plan.base_model, None), ("server state", state.plan.server_state, None)]
     if state.published is not None:
         needed += [("model", state.published.model, None), ("server state", state.published.server_state, None)]

@@ -43,7 +43,7 @@ Model = NDArray[np.float32]
 """Trainable parameters, float32 [n]."""
 Progress = Callable[[int, int | None], object]
 """Takes the number of finished steps, and the number of all."""
-RECORD_AGAIN = (
+RECORD_AGAIN_HINT = (
     "record the run again: fedbus record RUN -o FILE --include all, or fedbus simulate --record FILE --include all"
 )
 
@@ -247,7 +247,7 @@ class WhatIf:
     def __init__(self, recording: Recording) -> None:
         started = recorded_start(recording.events)
         if recording.include == "summary":
-            raise ObjectMissingError("the recording has no updates", hint=RECORD_AGAIN)
+            raise ObjectMissingError("the recording has no updates", hint=RECORD_AGAIN_HINT)
         self.started = started
         self._events = recording.events
         self._dataset = RunDataset.model_validate_json(find_object(recording.objects, started.dataset))
@@ -335,7 +335,7 @@ class WhatIf:
                 yield evaluate
         except ObjectMissingError as error:
             raise ObjectMissingError(
-                "the recording has no held-out examples, or lacks files of the model", hint=RECORD_AGAIN
+                "the recording has no held-out examples, or lacks files of the model", hint=RECORD_AGAIN_HINT
             ) from error
 
     def table(self, rows: Sequence[OtherRound] | Sequence[Influence], kind: type[tuple[Any, ...]]) -> ResultTable:

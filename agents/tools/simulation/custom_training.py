@@ -13,7 +13,14 @@ from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
-from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, RunData, TrainedUpdate, Vector, checked
+from fedbus.agents.tools.simulation.learner import (
+    EngineLearner,
+    RoundInputs,
+    RunData,
+    TrainedUpdate,
+    Vector,
+    checked_update,
+)
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import some_of
 
@@ -116,7 +123,7 @@ class CustomLearner(EngineLearner):
         for task in tasks:
             metrics = _metrics_of(len(task.labels) - task.labels.count(None))
             trained, state = self._trained(task, shared)
-            yield checked(task.user, TaskResult(trained - shared.base, metrics, state), shared)
+            yield checked_update(task.user, TaskResult(trained - shared.base, metrics, state), shared)
 
     def _trained(self, task: TaskAssigned, shared: RoundInputs) -> tuple[Vector, Vector | None]:
         """Return the user's trained parameters and new state."""

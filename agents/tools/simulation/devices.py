@@ -35,7 +35,7 @@ EARLY_S = 1e-3
 _unpack = Struct("<8I").unpack
 _UNIT = 2.0**-32
 _TURN, _DAILY = tau * _UNIT, tau / DAY_S
-_GOLDEN, _ROOT = (sqrt(5) - 1) / 2, sqrt(2) - 1
+_GOLDEN_STEP, _ROOT_STEP = (sqrt(5) - 1) / 2, sqrt(2) - 1
 """Steps between the draws of successive cycles. Multiples of an irrational number fill the unit interval evenly, and
 take less time than another hash."""
 
@@ -262,8 +262,8 @@ class SimulatedFleet:
             share *= 1 + self._swing * cos((begin + cycle_s / 2) * _DAILY)
         # The length is uniform, with the share as its mean.
         widest = share if share < 0.5 else 1 - share
-        part = share + widest * (2 * ((length * _UNIT + number * _GOLDEN) % 1) - 1)
-        start = begin + (place * _UNIT + number * _ROOT) % 1 * (1 - part) * cycle_s
+        part = share + widest * (2 * ((length * _UNIT + number * _GOLDEN_STEP) % 1) - 1)
+        start = begin + (place * _UNIT + number * _ROOT_STEP) % 1 * (1 - part) * cycle_s
         return start, start + part * cycle_s
 
 

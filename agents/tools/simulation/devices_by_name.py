@@ -10,9 +10,9 @@ from fedbus.agents.tools.simulation.devices import FLEETS, FleetError, FleetSpec
 from fedbus.agents.tools.simulation.traces import TracedFleet
 from fedbus.agents.tools.simulation.traces_files import read_trace
 
-_SPEED = frozenset({"examples_per_s", "spread", "slow", "slowdown"})
-_NETWORK = frozenset({"download_bytes_s", "upload_bytes_s", "network_spread"})
-_PERIODS = frozenset({"available", "available_s", "night"})
+_SPEED_SETTINGS = frozenset({"examples_per_s", "spread", "slow", "slowdown"})
+_NETWORK_SETTINGS = frozenset({"download_bytes_s", "upload_bytes_s", "network_spread"})
+_PERIOD_SETTINGS = frozenset({"available", "available_s", "night"})
 """Settings that have no effect if a file determines speeds, bandwidths or available periods."""
 
 
@@ -42,7 +42,7 @@ def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
         spec = spec_with(FLEETS[head], settings)
         if available is None:
             return SimulatedFleet(spec, seed)
-        _check_unused(spec, _PERIODS, available.source)
+        _check_unused(spec, _PERIOD_SETTINGS, available.source)
         return TracedFleet(None, spec, seed, available)
     if not Path(head).exists() and not set(head) & set("./\\"):
         raise FleetError(f"unknown devices {head!r}", hint=f"use {', '.join(FLEETS)}, or a file with devices")
@@ -50,11 +50,11 @@ def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
     # A file of real devices need not have any that fail.
     spec = spec_with(FLEETS["phones"].model_copy(update={"dropout": 0.0}), settings)
     if trace.examples_per_s is not None:
-        _check_unused(spec, _SPEED, trace.source)
+        _check_unused(spec, _SPEED_SETTINGS, trace.source)
     if trace.download_bytes_s is not None and trace.upload_bytes_s is not None:
-        _check_unused(spec, _NETWORK, trace.source)
+        _check_unused(spec, _NETWORK_SETTINGS, trace.source)
     if trace.periods is not None or available is not None:
-        _check_unused(spec, _PERIODS, (available or trace).source)
+        _check_unused(spec, _PERIOD_SETTINGS, (available or trace).source)
     return TracedFleet(trace, spec, seed, available)
 
 

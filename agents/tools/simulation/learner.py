@@ -189,7 +189,7 @@ class EngineLearner:
             except FedbusError as error:
                 yield failed(task.user, error)
             else:
-                yield checked(task.user, result, shared)
+                yield checked_update(task.user, result, shared)
 
     def _run(self, inputs: TaskInputs) -> TaskResult:
         return run_task(inputs, self._task_type, self._model, lambda progress: None, time.monotonic)
@@ -213,7 +213,7 @@ class EngineLearner:
         return self._scorer.scores_now(model)
 
 
-def checked(user: str, result: TaskResult, shared: RoundInputs) -> TrainedUpdate:
+def checked_update(user: str, result: TaskResult, shared: RoundInputs) -> TrainedUpdate:
     """Encode and check an update, as client and gateway do. An invalid one is a failed task."""
     try:
         data, norm = shared.uploads.simulate(result, partial(shared.mask_seeds, user), shared.largest)
@@ -286,4 +286,4 @@ class ManyUsersLearner(EngineLearner):
                 yield from (failed(task.user, error) for task in group)
                 continue
             for task, result in zip(group, results, strict=True):
-                yield checked(task.user, result, shared)
+                yield checked_update(task.user, result, shared)

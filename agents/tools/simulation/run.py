@@ -255,7 +255,7 @@ class SimulatedRun(Driver):
         if trained.metrics is None or problem:
             self._reject(arrival, "aside-1", "refused", problem[:500])
             return
-        if self._gateway and (reason := self._gateway.is_over((task.run, task.round, task.user), 0)):
+        if self._gateway and (reason := self._gateway.why_over((task.run, task.round, task.user), 0)):
             self._reject(arrival, "lease-1", "stale", reason)
             return
         submitted = UpdateSubmitted(

@@ -32,12 +32,12 @@ _UNITS = "download_kbit_s, download_Mbit_s or download_bytes_s"
 """Examples of names with a unit, for messages."""
 MAX_DEVICES, MAX_PERIODS = 1_000_000, 20_000_000
 """Largest numbers of devices and of their periods in a file. They take up to 0.5 GB of memory."""
-_LARGEST = 1e12
+_LARGEST_NUMBER = 1e12
 """Largest number in any column, in its own unit, so that no time becomes infinite."""
 _COLUMNS = "examples_per_s or ms_per_example, download_kbit_s, upload_kbit_s, from_s and to_s"
 _LIMITS: tuple[Property, Property] = "from", "to"
 _ONE_KIND = "write all times as seconds since the start of the run, or all as dates"
-_PICKLES = b"\x80", b"(dp", b"(lp", b"}q", b"]q"
+_PICKLE_PREFIXES = b"\x80", b"(dp", b"(lp", b"}q", b"]q"
 """First bytes of pickle files with a dictionary or a list. Since protocol 2, the first byte is always the same."""
 _ZONE = re.compile(r":\d\d[^-+]*(?:Z|(?P<offset>[-+]\d\d:?\d\d))$")
 """The end of a text with a time and its time zone."""
@@ -56,7 +56,7 @@ def read_trace(path: Path) -> Trace:
             start = stream.read(3)
     except OSError as error:
         raise FleetError(f"cannot read {path}: {error.strerror}") from None
-    if start.startswith(_PICKLES):
+    if start.startswith(_PICKLE_PREFIXES):
         raise FleetError(
             f"{path} is a pickle file, which can run any program when it is opened",
             hint="if you trust it, convert it: python -c \"import json, pickle; json.dump(pickle.load(open('"
@@ -168,10 +168,12 @@ class _Columns:
                     f"does not say in which unit {name} is", hint=f"put it into the name of the column: {_UNITS}"
                 )
         numbers = np.asarray(content.numbers, np.float64)
-        wrong = np.flatnonzero((numbers < least) | (numbers > _LARGEST))
+        wrong = np.flatnonzero((numbers < least) | (numbers > _LARGEST_NUMBER))
         if len(wrong):
             row = int(wrong[0])
-            raise self._error(f"{name} is {numbers[row]:g}", row, hint=f"it must be from {least:g} to {_LARGEST:g}")
+            raise self._error(
+                f"{name} is {numbers[row]:g}", row, hint=f"it must be from {least:g} to {_LARGEST_NUMBER:g}"
+            )
         return numbers * (factor or 1.0)
 
     def periods(self, index: NDArray[np.int64], count: int) -> Periods | None:

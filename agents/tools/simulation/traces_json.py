@@ -16,7 +16,7 @@ from fedbus.data.encodings import read_text
 from fedbus.data.formats.table_files import MAX_BYTES
 from fedbus.data.tables.table import Table, as_column
 
-_SPECIAL = frozenset({"computation", "communication", "active", "down_u", "up_u", "messages", "periods"})
+_DEVICE_FIELDS = frozenset({"computation", "communication", "active", "down_u", "up_u", "messages", "periods"})
 """Fields that JSON files with devices have, and plain tables do not."""
 _FORWARD_AND_BACKWARD = 3
 """FedScale's traces have the time to predict. It assumes that training takes three times as long."""
@@ -67,7 +67,7 @@ def read_json_devices(path: Path) -> Table | None:
     values = content.values() if isinstance(content, Mapping) else content
     if not values or not all(isinstance(value, Mapping) for value in values):
         return None
-    if not any(name in _SPECIAL or meaning_of(name) for name in next(iter(values))):
+    if not any(name in _DEVICE_FIELDS or meaning_of(name) for name in next(iter(values))):
         return None
     rows = [row for number, (name, record) in enumerate(records, 1) for row in _rows(path, number, name, record)]
     names = dict.fromkeys(name for row in rows for name in row)

@@ -243,7 +243,7 @@ async def test_a_missing_object_is_reported(gateway: Gateway, tmp_path: Path) ->
 async def test_an_unreachable_gateway_is_reported_after_all_attempts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fedbus.agents.client.objects.ATTEMPTS", 2)
+    monkeypatch.setattr("fedbus.agents.client.objects.MAX_IDLE_ATTEMPTS", 2)
     objects = ClientObjects(Address("http://127.0.0.1:9"), tmp_path)
     try:
         with pytest.raises(GatewayUnreachableError):

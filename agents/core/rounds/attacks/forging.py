@@ -42,7 +42,7 @@ from fedbus.bus.errors import FedbusError
 
 SIGN_FLIP = 1.0
 """Default factor of sign-flip, which keeps the norm of the update."""
-NOISE = 1.0
+DEFAULT_NOISE_DEVIATION = 1.0
 """Default standard deviation of noise. Values usually change much less in a round."""
 SMALLEST_STEP = 1e-5
 """The search of ``largest_step`` ends here, as in the paper, even if Krum would select an honest update."""
@@ -181,7 +181,9 @@ def forged_blocks(spec: AttackSpec, updates: StoredUpdates, seeds: Mapping[str, 
             }
             for where, values in updates.blocks():
                 for row, generator in generators.items():
-                    values[row] = (spec.strength or NOISE) * generator.standard_normal(values.shape[1])
+                    values[row] = (spec.strength or DEFAULT_NOISE_DEVIATION) * generator.standard_normal(
+                        values.shape[1]
+                    )
                 yield where, values
         case _ if hostile.all():
             yield from updates.blocks()

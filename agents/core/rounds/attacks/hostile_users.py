@@ -21,11 +21,11 @@ from fedbus.agents.core.strategies.krum import MAX_COMPARED
 from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import FedbusError
 
-TEXT = "text"
+TEXT_TASK_TYPE = "text"
 """Task type whose examples have no classes: their labels are the next tokens."""
 COMPARE_UPDATES = ("min-max", "fang")
 """Attacks that compare each update of a round with all others."""
-PATCHED = 0.5
+DEFAULT_PATCHED_SHARE = 0.5
 """Default fraction of a hostile user's images with the patch. The others keep the model accurate."""
 _SQUARES = 7
 """How many squares of the patch fit along the shorter side of an image: the patch has two by two of them. Models with
@@ -51,7 +51,7 @@ def check_attack(config: RunConfig, spec: AttackSpec) -> None:
         raise AttackError(
             f"a backdoor is a patch on images, and {config.kind} has none", hint="choose another attack: label-flip"
         )
-    if spec.kind == "label-flip" and config.kind == TEXT:
+    if spec.kind == "label-flip" and config.kind == TEXT_TASK_TYPE:
         raise AttackError("text has no classes to exchange", hint="choose another attack: sign-flip")
     updates = math.ceil(config.fraction * config.users)
     if spec.kind in COMPARE_UPDATES and updates > MAX_COMPARED:
@@ -105,6 +105,6 @@ def with_patch(images: NDArray[np.uint8]) -> NDArray[np.uint8]:
 
 def patched_examples(config: RunConfig, spec: AttackSpec, user: str, examples: int) -> frozenset[int]:
     """Return the indices of a hostile user's images that get the patch: a random part, and at least one."""
-    count = max(1, round((spec.strength or PATCHED) * examples))
+    count = max(1, round((spec.strength or DEFAULT_PATCHED_SHARE) * examples))
     generator = random_generator(config.seed, f"backdoor/{user}")
     return frozenset(generator.permutation(examples)[:count].tolist())

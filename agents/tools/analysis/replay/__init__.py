@@ -24,7 +24,7 @@ from fedbus.agents.tools.analysis.replay.outcome import (
     find_object,
     recorded_start,
 )
-from fedbus.agents.tools.analysis.replay.rounds import LOST, AggregatorReplay, DispatcherReplay
+from fedbus.agents.tools.analysis.replay.rounds import LOST_OBJECT_CODES, AggregatorReplay, DispatcherReplay
 from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay, HeldOut, LabellerReplay
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.schemas.envelope import Stored
@@ -39,7 +39,7 @@ def _needs_strategy(stored: Stored) -> bool:
     Failures without a code, and those caused by missing or damaged objects, are replayed without it.
     """
     data = stored.event.data
-    failed = isinstance(data, RoundFailed) and data.code is not None and data.code not in LOST
+    failed = isinstance(data, RoundFailed) and data.code is not None and data.code not in LOST_OBJECT_CODES
     return failed or isinstance(data, ModelPublished)
 
 

@@ -29,7 +29,7 @@ from fedbus.agents.core.schemas.protection import MASKED
 from fedbus.agents.tools.analysis.replay.outcome import Replay
 from fedbus.bus.schemas.envelope import Stored
 
-Finding = tuple[str, object, object]
+ComparedValues = tuple[str, object, object]
 """What is compared, its recorded value, and the value that the rules give or allow."""
 
 
@@ -55,7 +55,7 @@ class _HelpersReplay:
 
     def check(self, stored: Stored, outcome: Replay) -> None:
         """Compare an event of a helper, a plan or a model with the earlier events."""
-        data, findings = stored.event.data, list[Finding]()
+        data, findings = stored.event.data, list[ComparedValues]()
         outcome.checked["helper"] += isinstance(data, HelperJoined | SealsChecked | MasksSummed)
         match data:
             case HelperJoined():
@@ -85,7 +85,7 @@ class _HelpersReplay:
             limit = "The events cannot show that the helpers drew honest noise, or whose keys signed their statements."
         return f"A user counts in at most {number_of(most, 'sums')}, {spent}. {limit}"
 
-    def _statement(self, data: HelperJoined) -> list[Finding]:
+    def _statement(self, data: HelperJoined) -> list[ComparedValues]:
         self._joined.add(data.helper)
         try:
             check_joined(self._started, data)
@@ -93,7 +93,7 @@ class _HelpersReplay:
             return [(f"the statement of the helper {data.helper}", data.signed.statement, error.message)]
         return []
 
-    def _answer(self, data: SealsChecked | MasksSummed, state: RoundState) -> list[Finding]:
+    def _answer(self, data: SealsChecked | MasksSummed, state: RoundState) -> list[ComparedValues]:
         assert state.answers is not None
         is_sum = isinstance(data, MasksSummed)
         what = f"the {'sum' if is_sum else 'check'} of the helper {data.helper} in round {data.round}"
@@ -103,7 +103,7 @@ class _HelpersReplay:
             return [(what, "an answer", "none before the round's users are final")]
         if not isinstance(data, MasksSummed):
             return []
-        findings: list[Finding] = [
+        findings: list[ComparedValues] = [
             (f"{what} (inputs)", data.inputs, state.inputs_digest()),
             (f"{what} (bytes)", data.sum.size, encoded_size(MASKED, state.plan.base_model.size // 4)),
         ]
@@ -121,11 +121,11 @@ class _HelpersReplay:
             ]
         return findings
 
-    def _privacy(self, data: ModelPublished, state: RoundState) -> list[Finding]:
+    def _privacy(self, data: ModelPublished, state: RoundState) -> list[ComparedValues]:
         assert state.answers is not None
         terms, where = self._terms, f"of round {data.round}"
         missing = ", ".join(name for name in terms.helpers if name not in state.answers.sums)
-        findings: list[Finding] = [(f"helpers without a sum for the model {where}", missing or None, None)]
+        findings: list[ComparedValues] = [(f"helpers without a sum for the model {where}", missing or None, None)]
         if data.privacy is None or state.plan is None or (planned := state.plan.protection) is None:
             return [*findings, (f"the privacy {where}", None, "that of a protected round")]
         # The run counts tasks, also those whose updates are in no sum. So its ε can be larger, but not smaller.

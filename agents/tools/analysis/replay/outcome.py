@@ -73,7 +73,7 @@ class Replay:
 
     def differ(self, sequence: int, role: Role, what: str, recorded: object, replayed: object) -> None:
         """Add a difference."""
-        self.differences.append(Difference(sequence, role, what, _brief(recorded), _brief(replayed)))
+        self.differences.append(Difference(sequence, role, what, _one_line(recorded), _one_line(replayed)))
 
     def compare(self, sequence: int, role: Role, what: str, recorded: object, replayed: object) -> None:
         """Add a difference if the two values are not equal."""
@@ -126,7 +126,7 @@ def parameters_of(objects: Objects, ref: Ref) -> NDArray[np.float32]:
     return np.frombuffer(data, "<f4").astype(np.float32)
 
 
-def _brief(value: object) -> str:
+def _one_line(value: object) -> str:
     """Format a recorded or replayed value as one line."""
     if isinstance(value, Payload):
         return f"{value.TYPE} {value.model_dump_json(exclude={'run', 'round'})}"

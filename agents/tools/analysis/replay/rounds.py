@@ -50,7 +50,7 @@ from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 
-LOST = ("object_missing", "object_corrupt")
+LOST_OBJECT_CODES = ("object_missing", "object_corrupt")
 """Codes of failures caused by missing or damaged objects. The events alone do not explain them."""
 _OF_HELPERS = ("too_few", "helper_missing", "helper_refused")
 """Codes of failures that follow from the answers of helpers, without any object."""
@@ -293,7 +293,7 @@ class AggregatorReplay:
             return f"{failed}, but was never planned"
         if not data.reason:
             return f"{failed}, but without a reason"
-        if data.code in LOST:
+        if data.code in LOST_OBJECT_CODES:
             # The recording does not show that an object was missing or damaged in the store.
             early = f"{failed} before it closed, when a lost object only leads to a rejected update"
             return early if state.closed is None else data

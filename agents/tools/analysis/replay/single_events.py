@@ -46,7 +46,7 @@ from fedbus.bus.errors import FedbusError, ObjectCorruptError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 
-_LATE = ("stale", "duplicate")
+_LATE_CODES = ("stale", "duplicate")
 """Codes of rejections that follow from the events alone."""
 NORM_TOLERANCE = 1e-12
 """Maximum relative difference of an update's L2 norm, because its last digits depend on the CPU."""
@@ -138,9 +138,9 @@ class GatewayReplay:
                 decided = self._decision(data)
                 outcome.expect(stored, "gateway", f"the update of {data.user} in round {data.round}", decided)
             # The aggregator can also reject an update, after the gateway has accepted it. AggregatorReplay checks that.
-            case UpdateRejected() if not is_attempt_of_stream(data.attempt) and data.code in _LATE:
+            case UpdateRejected() if not is_attempt_of_stream(data.attempt) and data.code in _LATE_CODES:
                 outcome.checked["gateway"] += 1
-                is_late = self._runs.is_over((data.run, data.round, data.user), stored.sequence) is not None
+                is_late = self._runs.why_over((data.run, data.round, data.user), stored.sequence) is not None
                 what = f"the rejection of an update of {data.user} in round {data.round}"
                 outcome.compare(stored.sequence, "gateway", what, data.code, data.code if is_late else "accepted")
         self._runs.fold(stored, self._dataset)

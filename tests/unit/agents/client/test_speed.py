@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.client.trainer import PRODUCTS, gflops
+from fedbus.agents.client.trainer import SPEED_TEST_MODEL, measure_gflops
 from fedbus.agents.core.client_protocol.messages import MAX_SPEED, MIN_SPEED
 from tests.vectors import make_vectors
 
@@ -15,9 +15,9 @@ VECTORS = Path(make_vectors.__file__).parent / "speed.json"
 
 
 def test_the_measured_model_is_that_of_the_browser_client() -> None:
-    assert json.loads(VECTORS.read_text())["products"] == PRODUCTS
+    assert json.loads(VECTORS.read_text())["products"] == SPEED_TEST_MODEL
 
 
 @pytest.mark.parametrize("threads", [1, 2])
 def test_a_measured_speed_is_valid_in_hello(threads: int) -> None:
-    assert MIN_SPEED <= gflops(threads) <= MAX_SPEED
+    assert MIN_SPEED <= measure_gflops(threads) <= MAX_SPEED

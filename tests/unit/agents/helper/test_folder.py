@@ -14,7 +14,7 @@ from fedbus.agents.helper.folder import (
     IDENTITY,
     JOURNAL,
     KEY,
-    LATEST,
+    LATEST_FILE,
     HelperFolder,
     HelperFolderError,
     HelperLockedError,
@@ -90,7 +90,7 @@ DAMAGES: dict[str, Callable[[bytes], bytes | None]] = {
 
 
 @pytest.mark.parametrize("damage", DAMAGES)
-@pytest.mark.parametrize("name", [JOURNAL, LATEST])
+@pytest.mark.parametrize("name", [JOURNAL, LATEST_FILE])
 def test_a_key_with_a_damaged_journal_cannot_be_used(name: str, damage: str, folder: HelperFolder, place: Path) -> None:
     content = DAMAGES[damage]((place / name).read_bytes())
     (place / name).unlink()
@@ -127,7 +127,7 @@ def test_the_key_is_deleted_before_the_journal(
     left: list[str] = []
     monkeypatch.setattr(module, "crash_point", lambda _: left.extend(path.name for path in place.iterdir()))
     assert folder.delete(place)
-    assert (sorted(left), place.exists()) == ([JOURNAL, LATEST], False)
+    assert (sorted(left), place.exists()) == ([JOURNAL, LATEST_FILE], False)
 
 
 def test_the_number_of_stored_runs_is_limited(

@@ -15,7 +15,7 @@ import pytest
 from PIL import Image
 from typer.testing import CliRunner
 
-from fedbus.agents.core.privacy.audit import MAX_SHOWN, PROVES_NOTHING, Audit
+from fedbus.agents.core.privacy.audit import MAX_SHOWN_IMAGES, NO_PROOF_NOTE, Audit
 from fedbus.agents.core.privacy.reconstruction import best_matches, exceeds_chance
 from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -108,7 +108,7 @@ async def test_a_protected_run_gives_nothing_and_the_audit_says_that_this_proves
         assert column.pictures[0].correlation < audit.images[0].baseline
     assert (exact.pictures, noisy.origin) == ((), "recorded: 10 updates, noise 0.5")
     assert (audit.has_leak, audit.labels) == (False, None)
-    assert audit.verdict.endswith(PROVES_NOTHING)
+    assert audit.verdict.endswith(NO_PROOF_NOTE)
 
 
 async def test_masks_without_noise_reveal_the_sum_that_the_audit_of_a_plain_run_computes():
@@ -123,14 +123,14 @@ async def test_the_default_transformer_reveals_labels_but_no_pixels():
     assert (audit.columns, audit.images, audit.has_leak) == ((), (), True)
     assert audit.verdict.startswith("No pixels came out")
     assert "The head's bias reveals" in audit.verdict
-    assert audit.verdict.endswith(PROVES_NOTHING)
+    assert audit.verdict.endswith(NO_PROOF_NOTE)
     assert audit_picture(audit).startswith(b"\x89PNG")
 
 
 async def test_a_later_round_with_compressed_updates_shows_its_best_images():
     bus = simulated(users=2, images_per_user=7, rounds=2, training={"encoding": "int8"}).bus
     audit = await audited(bus, "user-001", 2)
-    assert (audit.round, len(audit.images)) == (2, MAX_SHOWN)
+    assert (audit.round, len(audit.images)) == (2, MAX_SHOWN_IMAGES)
     assert audit.columns[0].rebuilt > 0
     assert "5 of 7 images that came out best" in audit.notes[0]
 

@@ -90,7 +90,7 @@ class Driver:
         connection = self.core.presence.connected(address)
         hello = Hello(protocol=1, client=name, engine=engine, resume=resume, speed=speed, protection=protection)
         self.core.frame_received(connection, hello.model_dump_json(), at)
-        self.core.presence.admitted(connection, hello, Grant(token, "train", run=run), at, brought)
+        self.core.presence.admit(connection, hello, Grant(token, "train", run=run), at, brought)
         return connection
 
     def send(self, connection: ClientSession, message: Frozen | bytes, now: float = NOW) -> None:
@@ -100,7 +100,7 @@ class Driver:
 
     def deliver(self, *tasks: int, attempt: int = 1, now: float = NOW) -> None:
         """Let the broker deliver tasks, given by their index."""
-        self.core.fetched([Delivery(self.tasks[task], attempt) for task in tasks], now)
+        self.core.lease_fetched([Delivery(self.tasks[task], attempt) for task in tasks], now)
 
     def assign(self, connection: ClientSession, task: int = 0) -> str:
         """Assign a task to the client and return the lease's name."""
@@ -115,14 +115,14 @@ class Driver:
     def upload(self, connection: ClientSession, lease: str, at: float = NOW) -> effects.CommitUpdate:
         """Upload a complete update and return the effect that commits it."""
         self.begin_upload(connection, lease)
-        self.core.performed(self.only(effects.OpenUpload), SIZE, at)
+        self.core.take_result(self.only(effects.OpenUpload), SIZE, at)
         self.send(connection, UploadCommit(lease=lease, upload=1, metrics=METRICS), at)
         return self.only(effects.CommitUpdate)
 
     def complete(self, connection: ClientSession, task: int, at: float = NOW) -> effects.CommitUpdate:
         """Let the client do a task, whose update is accepted."""
         commit = self.upload(connection, self.assign(connection, task), at)
-        self.core.performed(commit, None, NOW)
+        self.core.take_result(commit, None, NOW)
         self.effects()
         return commit
 

@@ -33,7 +33,7 @@ class Gateway:
 
     def reason(self, number: int) -> str | None:
         """Return why the task of a round is over."""
-        return self.runs.is_over((RUN, number, f"u{number}"), 1)
+        return self.runs.why_over((RUN, number, f"u{number}"), 1)
 
 
 def test_a_task_stays_open_after_its_round_until_the_next_model_makes_it_too_old() -> None:

@@ -336,5 +336,5 @@ def test_progress_is_limited_but_the_first_message_of_each_phase_is_always_publi
         for effect in driver.effects():
             if isinstance(effect, effects.PublishProgress):
                 published.append(phase)
-                driver.core.performed(effect, None, NOW)
+                driver.core.take_result(effect, None, NOW)
     assert published == ["predict", "train", "upload"]

@@ -31,7 +31,7 @@ def test_a_rejection_ends_its_lease_even_if_its_client_disconnects(driver: Drive
     driver.begin_upload(client, driver.assign(client), size=1)
     rejection = driver.only(effects.PublishRejection)
     driver.core.presence.disconnected(client, NOW)
-    driver.core.performed(rejection, None if published else OSError(), NOW)
+    driver.core.take_result(rejection, None if published else OSError(), NOW)
     assert list(driver.core.pool.leases) == []
     assert driver.only(effects.ReturnTask).delivery.stored == driver.tasks[0]
 
@@ -39,7 +39,7 @@ def test_a_rejection_ends_its_lease_even_if_its_client_disconnects(driver: Drive
 def test_a_failed_commit_returns_its_task_and_the_client_gets_an_answer(driver: Driver) -> None:
     client = driver.connect()
     commit = driver.upload(client, driver.assign(client))
-    driver.core.performed(commit, OSError("disk full"), NOW)
+    driver.core.take_result(commit, OSError("disk full"), NOW)
     found = driver.effects()
     assert [effect.delay_s for effect in found if isinstance(effect, effects.ReturnTask)] == [1.0]
     messages = [effect.message for effect in found if isinstance(effect, effects.SendMessage)]
@@ -55,7 +55,7 @@ def test_the_answer_to_a_commit_goes_to_the_clients_latest_connection(driver: Dr
     second = driver.connect("one", lease)
     driver.begin_upload(second, lease, 7)
     driver.effects()
-    driver.core.performed(commit, None, NOW)
+    driver.core.take_result(commit, None, NOW)
     found = driver.effects()
     assert effects.SendMessage(second, UploadAccepted(lease=lease, upload=7)) in found
     assert [effect.delivery.stored for effect in found if isinstance(effect, effects.AckTask)] == [driver.tasks[0]]
@@ -66,7 +66,7 @@ def test_revoking_a_task_frees_the_spool_and_its_chunks_are_still_acknowledged(d
     lease = driver.assign(client)
     driver.begin_upload(client, lease)
     opening = driver.only(effects.OpenUpload)
-    driver.core.performed(opening, 0, NOW)
+    driver.core.take_result(opening, 0, NOW)
     assert driver.core.uploads.reserved_bytes == SIZE
     driver.publish(RoundClosed(run=RUN, round=1, reason="all", accepted=0, missing=0, rejected=0, through=1))
     found = driver.effects()
@@ -78,7 +78,7 @@ def test_revoking_a_task_frees_the_spool_and_its_chunks_are_still_acknowledged(d
     assert driver.messages() == [UploadOffset(upload=1, offset=8), UploadOffset(upload=1, offset=16)]
     driver.send(client, UploadCommit(lease=lease, upload=1, metrics=METRICS))
     assert client.busy
-    driver.core.performed(driver.only(effects.PublishRejection), None, NOW)
+    driver.core.take_result(driver.only(effects.PublishRejection), None, NOW)
     assert [message.code for message in driver.messages() if isinstance(message, UploadRejected)] == ["stale"]
     assert not client.busy
 
@@ -87,7 +87,7 @@ def test_an_upload_after_a_reconnect_waits_until_the_last_chunk_is_written(drive
     first = driver.connect()
     lease = driver.assign(first)
     driver.begin_upload(first, lease)
-    driver.core.performed(driver.only(effects.OpenUpload), 0, NOW)
+    driver.core.take_result(driver.only(effects.OpenUpload), 0, NOW)
     driver.send(first, encode_chunk(1, 0, b"1234"))
     older = driver.only(effects.WriteChunk)
     second = driver.connect("one", lease)
@@ -95,7 +95,7 @@ def test_an_upload_after_a_reconnect_waits_until_the_last_chunk_is_written(drive
     driver.begin_upload(second, lease, 2)
     assert driver.effects() == []
     assert second.busy
-    driver.core.performed(older, 4, NOW)
+    driver.core.take_result(older, 4, NOW)
     assert [type(effect) for effect in driver.effects()] == [effects.CloseUpload, effects.OpenUpload]
 
 
@@ -112,7 +112,7 @@ def test_an_upload_waits_until_its_task_has_been_read_from_the_stream() -> None:
     assert (wait.sequence, client.busy) == (task.sequence, True)
     for stored in driver.stream.events:
         driver.core.event_read(stored)
-    driver.core.performed(wait, None, NOW)
+    driver.core.take_result(wait, None, NOW)
     assert driver.only(effects.OpenUpload).upload.lease.id == lease
 
 
@@ -123,8 +123,8 @@ def test_a_commit_continues_after_the_end_of_its_run(driver: Driver) -> None:
     assert [lease.committing for lease in driver.core.pool.leases] == [True]
     event = commit.submission(ANY_REF, 1.0, NOW)
     assert (event.user, event.client, event.update) == ("u0", "one", ANY_REF)
-    driver.core.performed(commit, UpdateRefusedError("duplicate", "another update was submitted before"), NOW)
-    driver.core.performed(driver.only(effects.PublishRejection), None, NOW)
+    driver.core.take_result(commit, UpdateRefusedError("duplicate", "another update was submitted before"), NOW)
+    driver.core.take_result(driver.only(effects.PublishRejection), None, NOW)
     assert list(driver.core.pool.leases) == []
 
 
@@ -137,7 +137,7 @@ def test_a_rejection_is_published_once_however_often_the_client_asks(driver: Dri
         driver.begin_upload(client, lease, number)
         rejection = driver.only(effects.PublishRejection)
         written.append(rejection.written)
-        driver.core.performed(rejection, None, NOW)
+        driver.core.take_result(rejection, None, NOW)
     assert written == [True, False, False, False, False]
 
 
@@ -152,7 +152,7 @@ def test_the_stream_gets_a_limited_number_of_rejections_per_task(driver: Driver,
         driver.begin_upload(client, lease, size=1)
         rejection = driver.only(effects.PublishRejection)
         written.append(rejection.written)
-        driver.core.performed(rejection, None if published else OSError(), NOW)
+        driver.core.take_result(rejection, None if published else OSError(), NOW)
     # Rejections that could not be published do not count.
     assert sum(written) == (MAX_REJECTIONS if published else len(written))
 
@@ -160,7 +160,7 @@ def test_the_stream_gets_a_limited_number_of_rejections_per_task(driver: Driver,
 def reject_update(driver: Driver, client: ClientSession, lease: str) -> list[effects.PublishRejection]:
     """Let the client announce a wrong size; return further rejections that follow from that one."""
     driver.begin_upload(client, lease, size=1)
-    driver.core.performed(driver.only(effects.PublishRejection), None, NOW)
+    driver.core.take_result(driver.only(effects.PublishRejection), None, NOW)
     return [effect for effect in driver.effects() if isinstance(effect, effects.PublishRejection)]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.client_protocol.leases import REMEMBERED, Lease, LeaseRecord, LeaseTable
+from fedbus.agents.core.client_protocol.leases import MAX_ENDED_LEASES, Lease, LeaseRecord, LeaseTable
 from fedbus.agents.core.schemas.events import TaskAssigned
 from tests.builders import ANY_REF
 
@@ -90,7 +90,7 @@ def test_a_lease_can_end_without_an_outcome(table: LeaseTable) -> None:
 
 
 def test_only_the_latest_outcomes_are_remembered(table: LeaseTable) -> None:
-    leases = [table.grant(record(user=f"u{number}")) for number in range(REMEMBERED + 1)]
+    leases = [table.grant(record(user=f"u{number}")) for number in range(MAX_ENDED_LEASES + 1)]
     for lease in leases:
         table.end(lease, "revoked")
     assert table.outcome(leases[0].id, "c1") is None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import MAX_SPEED, MIN_SPEED
-from fedbus.agents.core.client_protocol.task_scheduler import MAX_HALVINGS, WINDOW, Speeds
+from fedbus.agents.core.client_protocol.task_scheduler import MAX_HALVINGS, SPEEDS_WINDOW, Speeds
 
 
 def speeds(*learned: float | None) -> Speeds:
@@ -32,6 +32,6 @@ def test_one_very_high_speed_does_not_make_others_slow() -> None:
 
 
 def test_the_latest_updates_determine_the_usual_speed() -> None:
-    found = speeds(*[1.0] * WINDOW, *[8.0] * (WINDOW // 2))
+    found = speeds(*[1.0] * SPEEDS_WINDOW, *[8.0] * (SPEEDS_WINDOW // 2))
     assert found.halvings(1.0) == MAX_HALVINGS
-    assert speeds(*[1.0] * WINDOW, *[8.0] * (WINDOW // 2 - 1)).halvings(1.0) == 0
+    assert speeds(*[1.0] * SPEEDS_WINDOW, *[8.0] * (SPEEDS_WINDOW // 2 - 1)).halvings(1.0) == 0
