@@ -13,11 +13,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.privacy.accounting import epsilon_of, is_within
-from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, add_masks, to_integers
+from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, add_masks, blank_metrics, to_integers
 from fedbus.agents.core.privacy.seals import StatementError, verified
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, Statement
-from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
+from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 
@@ -115,6 +115,4 @@ def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: 
     return values.astype("<u8", copy=False).tobytes()
 
 
-def blank(platform: Platform | None) -> UpdateMetrics:
-    """Return the metrics of a masked update, which say nothing about its examples."""
-    return UpdateMetrics(predictions=(), examples=1, mismatched_images=0, trained_images=0, platform=platform)
+blank = blank_metrics

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.learning.encodings import encode_update, update_norm
 from fedbus.agents.core.learning.task import TaskProgress, TaskResult, encode_upload
-from fedbus.agents.core.privacy.client_rules import blank, masked_bytes
-from fedbus.agents.core.privacy.masks import SEED_BYTES
+from fedbus.agents.core.privacy.client_rules import masked_bytes
+from fedbus.agents.core.privacy.masks import SEED_BYTES, blank_metrics
 from fedbus.agents.core.privacy.seals import SealContext, seal
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import Statement, TaskProtection
@@ -98,7 +98,7 @@ class _MaskedUploads(RoundUploads):
             for seed, each in zip(seeds, self._statements, strict=True)
         )
         data = masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds)
-        return Finished(data, blank(result.metrics.platform), seals)
+        return Finished(data, blank_metrics(result.metrics.platform), seals)
 
     def simulate(self, result: TaskResult, seeds: MaskSeeds, largest: float | None) -> tuple[bytes, None]:
         return masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds(len(self._terms.helpers))), None

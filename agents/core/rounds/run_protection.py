@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import TypeVar
 
 from fedbus.agents.core.learning.encodings import Buffer
-from fedbus.agents.core.privacy.client_rules import blank
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.privacy_budget import Budget, PrivacyBudget, UsersOfRound
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.unmasking import MaskedRoundSum
@@ -123,7 +123,7 @@ class _Masked(Protection):
         return None
 
     def public_metrics(self, metrics: UpdateMetrics) -> UpdateMetrics:
-        return blank(metrics.platform)
+        return blank_metrics(metrics.platform)
 
     def require_single_updates(self, wanted: str) -> None:
         raise NoSingleUpdatesError(wanted)

@@ -26,8 +26,9 @@ from fedbus.agents.client.settings import REFUSED_RUN
 from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, TaskGivenUpError, Trainer
 from fedbus.agents.core.client_protocol.messages import Ready
 from fedbus.agents.core.learning.task import TaskProgress
-from fedbus.agents.core.privacy.client_rules import ClientPolicy, blank, masked_bytes
+from fedbus.agents.core.privacy.client_rules import ClientPolicy, masked_bytes
 from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundFailed,
@@ -117,7 +118,7 @@ def test_the_documented_client_has_the_bytes_and_the_refusals_of_the_vectors() -
         report = 1 - metrics["mismatched_images"] / metrics["examples"], metrics["loss_last"] or 0
         assert masked(np.array(case["update"], "f4"), case["clip_norm"], *report, seeds).hex() == case["upload"]
     diverged = np.array([1, np.nan], "f4")
-    assert masked(diverged, 1, 1, 0, ()) == masked_bytes(diverged, blank(None), 1, ())
+    assert masked(diverged, 1, 1, 0, ()) == masked_bytes(diverged, blank_metrics(None), 1, ())
     for case in vectors["tasks"]:
         spec, demands = json.loads(case["spec"]), case["policy"]
         del demands["requires_protection"]

@@ -15,7 +15,7 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_whole,
 )
 from fedbus.agents.core.client_protocol.upload_rules import validate_upload
-from fedbus.agents.core.privacy.client_rules import blank
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.results import UpdateMetrics
@@ -77,7 +77,7 @@ def test_a_refusal_of_a_run_counts_against_nobody_and_ends_the_clients_tasks_of_
 
 
 def test_a_masked_update_is_submitted_with_its_seals_and_without_norm_and_times() -> None:
-    effect = commit(Driver(run_config=PROTECTED), MASKED_SIZE, blank("native"), SEALS)
+    effect = commit(Driver(run_config=PROTECTED), MASKED_SIZE, blank_metrics("native"), SEALS)
     checked = validate_upload(b"\xff" * MASKED_SIZE, "", effect.metrics, effect.expected, effect.seals)
     event = effect.submission(ANY_REF, checked.norm, NOW)
     assert (event.encoding, event.seals, event.norm, event.times) == ("masked", SEALS, None, None)
@@ -86,11 +86,11 @@ def test_a_masked_update_is_submitted_with_its_seals_and_without_norm_and_times(
 @pytest.mark.parametrize(
     ("is_protected", "metrics", "seals", "code"),
     [
-        (True, blank(None), (), "seal"),
-        (True, blank(None), SEALS[:1], "seal"),
-        (True, blank(None), SEALS * 2, "seal"),
+        (True, blank_metrics(None), (), "seal"),
+        (True, blank_metrics(None), SEALS[:1], "seal"),
+        (True, blank_metrics(None), SEALS * 2, "seal"),
         (True, METRICS, SEALS, "metrics"),
-        (True, blank(None).model_copy(update={"train_s": 0.5}), SEALS, "metrics"),
+        (True, blank_metrics(None).model_copy(update={"train_s": 0.5}), SEALS, "metrics"),
         (False, METRICS, SEALS[:1], "seal"),
     ],
 )

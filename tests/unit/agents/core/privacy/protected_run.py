@@ -8,8 +8,9 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from fedbus.agents.core.learning.task import TaskResult
-from fedbus.agents.core.privacy.client_rules import ClientPolicy, blank, check_task
+from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import uploads_for
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.privacy.seals import public_key_of, sign
 from fedbus.agents.core.rounds.aggregation import RunAggregation
 from fedbus.agents.core.rounds.helper_rules import HelperRun, NewAnswer, ReadSpec, opened_with, statement_for
@@ -98,7 +99,7 @@ class ProtectedRun(Driver):
         spec = self.spec_of(task)
         delta = delta_of(task.user) if delta is None else delta
         uploads = uploads_for(spec, check_task(task, spec, ClientPolicy()))
-        upload = uploads.encode(task, TaskResult(delta, blank("native")))
+        upload = uploads.encode(task, TaskResult(delta, blank_metrics("native")))
         return UpdateSubmitted(
             run=RUN,
             round=task.round,

@@ -6,7 +6,8 @@ from datetime import timedelta
 import numpy as np
 import pytest
 
-from fedbus.agents.core.privacy.client_rules import ClientPolicy, ProtectionRefusedError, blank, check_task
+from fedbus.agents.core.privacy.client_rules import ClientPolicy, ProtectionRefusedError, check_task
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.helper_rules import NewAnswer, Refusal, SendAgain
 from fedbus.agents.core.schemas.events import (
     MasksSummed,
@@ -52,7 +53,7 @@ def test_masks_cancel_in_the_sum_and_hide_each_update():
     assert (published.privacy.epsilon, published.privacy.unclipped) == (None, 1)
     for update in run.events(UpdateSubmitted):
         assert np.abs(np.frombuffer(run.store.read(update.update), "<i8")).min() > 2**34
-        assert update.metrics == blank("native")
+        assert update.metrics == blank_metrics("native")
 
 
 def test_no_round_is_planned_before_all_helpers_have_joined():
