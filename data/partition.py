@@ -258,7 +258,7 @@ def niid_dirichlet(labels: NDArray[np.int64], users: int, per_user: int, *, alph
     if per_user < NIID_MINIMUM:
         raise PartitionError(
             f"niid-dirichlet gives each user at least {NIID_MINIMUM} examples, so the average cannot be {per_user}",
-            hint=f"--examples {NIID_MINIMUM} or more, or dirichlet-split:{alpha:g}",
+            hint=f"`examples_per_user={NIID_MINIMUM}` or more, or dirichlet-split:{alpha:g}",
         )
     generator = np.random.default_rng(seed)
     members = _draw_members(labels, users * per_user, generator)
@@ -346,7 +346,7 @@ def _limit(owned: Partition, users: int, per_user: int, things: str) -> Partitio
     if len(owned) < users:
         raise PartitionError(
             f"the dataset has {things} for {len(owned)} users, not {users}",
-            hint=f"--users {len(owned)} fits; to train held-out users too, prepare with --split within-users",
+            hint=f"`users={len(owned)}` fits; to train held-out users too, prepare with --split within-users",
         )
     return [examples[:per_user] for examples in owned[:users]]
 

@@ -70,9 +70,9 @@ def check_enough(count: int, users: int, per_user: int, *, own_sizes: bool = Fal
 
 
 def _fitting_hint(count: int, users: int, per_user: int) -> str:
-    """Return a hint with the largest value of ``--examples`` or ``--users`` for which `count` examples are enough."""
-    largest = {"--examples": count // users, "--users": count // per_user}
-    fitting = [f"{option} {value}" for option, value in largest.items() if value]
+    """Return a hint with the largest number of examples or of users for which `count` examples are enough."""
+    largest = {"examples_per_user": count // users, "users": count // per_user}
+    fitting = [f"`{key}={value}`" for key, value in largest.items() if value]
     return f"{' or '.join(fitting)} fits" if fitting else "use fewer users and fewer examples per user"
 
 

@@ -42,12 +42,12 @@ from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_results import BINS, MOST_LISTED, UserSummary
 from fedbus.agents.gateway.client_paths import ClientInfo
-from fedbus.agents.gateway.data_folder import ID, Entry
-from fedbus.agents.gateway.data_jobs import Report
 from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
-from fedbus.agents.runtime.run_control.settings_form import Field
 from fedbus.agents.tools.analysis.report.text import UNEVEN
+from fedbus.agents.tools.dashboard.data_folder import ID, Entry
+from fedbus.agents.tools.dashboard.data_jobs import JobStatus
+from fedbus.agents.tools.dashboard.settings_form import Field
 from fedbus.agents.tools.experiments.state_file import SweepState
 from fedbus.agents.tools.lesson import messages as lesson
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
@@ -200,7 +200,7 @@ MODULES = {
             "SMALL": ("Name of the small model that the gateway builds for photos.", SMALL),
             "NOT_WANTED": ("The reason for a column that the option `without` names.", NOT_WANTED),
         },
-        reads=[Entry, Report, DataSummary],
+        reads=[Entry, JobStatus, DataSummary],
     ),
     "lesson": Module(
         "The messages and limits of a lesson.",
@@ -226,7 +226,7 @@ RENAMED = {
     "EvaluationDetails": "Details",
     "Field": "FormField",
     "Problem": "DataProblem",
-    "Report": "PreparationReport",
+    "JobStatus": "PreparationReport",
     "RunState": "SweepRun",
     "TaskAssigned": "Task",
     "UpdateMetrics": "ReportedMetrics",

@@ -32,6 +32,7 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.settings import settings_classes, variable
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.cli.options import option_of
+from fedbus.agents.tools.dashboard.routes import with_dashboard
 from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.payload import EVERY_ROLE, live_messages, payloads
 from fedbus.bus.schemas.values import MAX_USERS
@@ -142,7 +143,7 @@ def _run_setting(setting: Setting) -> tuple[str, ...]:
 
 def commands() -> str:
     """Return every command with its arguments and options."""
-    intro = "`fedbus COMMAND --help` prints the same. `fedbus --install-completion` installs shell completion."
+    intro = "`fedbus COMMAND --help-all` prints the same. `fedbus --install-completion` installs shell completion."
     return "\n\n".join(["# Commands", f"{WRITTEN} {intro}", *_command("fedbus", typer.main.get_command(app))])
 
 
@@ -296,8 +297,13 @@ def routes() -> Iterator[tuple[str, str]]:
         return MagicMock(role=f"`{role}`{', also for one run' * one_run}")
 
     driver = MagicMock(settings=GatewaySettings(static_dir=Path()), access=SimpleNamespace(guard=guard))
+
+    async def start() -> None:
+        async with web.application(driver, asyncio.Event(), with_dashboard):
+            pass
+
     with patch.object(web, "Starlette") as made, patch.object(web, "expose"):
-        web.application(driver, MagicMock(), asyncio.Event())
+        asyncio.run(start())
     for route in made.call_args.kwargs["routes"]:
         role = getattr(getattr(route, "endpoint", None), "role", "")
         role = role if isinstance(role, str) else ""

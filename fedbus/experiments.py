@@ -15,7 +15,6 @@ import numpy as np
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.tools.analysis.tables import ResultTable, as_frame
 from fedbus.agents.tools.analysis.text_tables import as_html, as_latex, as_markdown
 from fedbus.agents.tools.experiments import comparison as comparisons
@@ -29,14 +28,19 @@ from fedbus.agents.tools.experiments.results import SweepResults, text_table, wr
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of, with_changes
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.agents.tools.starting.request import (
+    PreparationListener,
+)
 from fedbus.bus.process.files import temporary_folder
 from fedbus.results import RunFailedError
-from fedbus.run_settings import Settings, run_of_arguments, warn_of, with_sources
+from fedbus.run_settings import Settings, prepared_run, request_of, warn_of
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from fedbus.datasets import Dataset, SuggestedModel
+    from fedbus.run_settings import Artifacts, Data
 
 Watch = Callable[[str], object]
 Method = str | Mapping[str, Any] | type
@@ -237,8 +241,8 @@ def sweep(
         short: Use the settings in ``[short]`` of the sweep file.
         metric: What the table shows: one name or several, as for ``fedbus.compare``.
         central: Add the baseline: the same model, trained on the examples of all users in one place.
-        data: The result of ``fedbus.prepare``, as for ``fedbus.simulate``.
-        model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
+        data: The users' data, as for ``Fedbus.start``.
+        model: The model to train, as for ``Fedbus.start``.
         workers: Largest number of worker processes. By default, there is one for each core.
         watch: Called with a line about each run that ends, for instance ``print``.
         settings: Settings of all runs, and ``grid``, ``runs``, ``seeds``, ``rows`` and ``columns`` as in a sweep file.
@@ -251,12 +255,12 @@ def sweep(
     """
     if config is not None and (settings or data is not None or model is not None):
         raise TypeError("pass a config or settings, not both")
-    models, changes = DataModels(watch or _ignore), {"metric": metric, CENTRAL: central}
+    preparer, changes = RunPreparer(PreparationListener(watch or _ignore)), {"metric": metric, CENTRAL: central}
     if isinstance(config, str | os.PathLike):
-        planned = read_sweep_file(Path(config), short=short, models=models, changes=changes)
+        planned = read_sweep_file(Path(config), short=short, preparer=preparer, changes=changes)
     else:
-        content = with_sources(_with_names(settings), data, model) if config is None else _with_names(config)
-        planned = sweep_of(with_changes(content, changes), Path(), short=short, models=models)
+        content = _shared(settings, data, model) if config is None else _with_names(config)
+        planned = sweep_of(with_changes(content, changes), Path(), short=short, preparer=preparer)
     measure = choose_measure(planned.measures, [planned.runs], watch or _ignore)
     progress = simulated_runs(planned.runs_by_seed, out, workers, watch)
     return Sweep(SweepResults(planned, progress.scores, measure), progress.problems_by_name)
@@ -296,8 +300,8 @@ def compare(
         detect: Difference for which to estimate the number of seeds, if there is no clear result. Default: 0.005 for
             accuracies, or the weight of one held-out example if that is more; 1 for costs; 0.01 otherwise.
         out: Folder for the recordings. Runs that it has are not simulated again.
-        data: The result of ``fedbus.prepare``, as for ``fedbus.simulate``.
-        model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
+        data: The users' data, as for ``Fedbus.start``.
+        model: The model to train, as for ``Fedbus.start``.
         workers: Largest number of worker processes. By default, there is one for each core.
         watch: Called with a line about each run that ends, for instance ``print``.
         settings: Settings of both methods, also ``devices``, ``together``, ``engine`` and ``device``.
@@ -307,7 +311,7 @@ def compare(
         RunFailedError: No seed has finished with both methods.
         FedbusError: Data or model are missing.
     """
-    options = with_sources(_with_names(settings), data, model)
+    options = _shared(settings, data, model)
     methods, first = (_changes(a), _changes(b)), options.pop("seed", None)
     planned = comparisons.plan_comparison(
         methods,
@@ -316,7 +320,7 @@ def compare(
         first_seed=first,
         measures=measures_of(metric),
         central=central,
-        report=watch or _ignore,
+        listener=PreparationListener(watch or _ignore),
     )
     progress = simulated_runs(planned.runs, out, workers, watch, planned.earlier_folders)
     result = replace(planned, scores=progress.scores, detect=detect)
@@ -349,8 +353,8 @@ def cross_validate(
         folds: Number of folds, or ``"users"`` to hold out one user at a time.
         metric: What to measure: one name or several, as for ``fedbus.compare``.
         central: Add the baseline: the same model, trained on the examples of all users in one place.
-        data: The result of ``fedbus.prepare``, or its folder. The folds have the users of both of its parts.
-        model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
+        data: The users' data, as for ``Fedbus.start``. The folds have the users of both of its parts.
+        model: The model to train, as for ``Fedbus.start``.
         out: Folder for the recordings. Runs that it has are not simulated again.
         workers: Largest number of worker processes. By default, there is one for each core.
         watch: Called with a line about each run that ends, for instance ``print``.
@@ -364,8 +368,7 @@ def cross_validate(
         measures_of(metric),
         Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings}),
     )
-    file = run_of_arguments(config, settings, data, model)
-    with temporary_folder("folds") as folder:
+    with prepared_run(config, settings, data, model) as file, temporary_folder("folds") as folder:
         planned = plan_folds(file, folds, folder, speed=speed, central=central)
         choose_measure(wanted or [FINAL], [runs_of(planned)], watch or _ignore)
         progress = simulated_runs(runs_of(planned), out, workers, watch)
@@ -394,6 +397,12 @@ def simulated_runs(
     if progress.problems and not progress.scores:
         raise RunFailedError(f"all runs failed; the first one: {next(iter(progress.problems.values()))}")
     return progress
+
+
+def _shared(settings: Mapping[str, Any], data: Data, model: Artifacts) -> dict[str, Any]:
+    """Return the settings of all runs of an experiment, fitted to the argument ``data``."""
+    request = request_of(_with_names(settings), data, model)
+    return dict(request.settings) if data is None else RunPreparer().fit_shared(request)
 
 
 def _ignore(line: str) -> None:

@@ -1,33 +1,33 @@
-"""The settings of runs as programs give them: keyword arguments, mappings, files or a ``RunConfig``.
-
-``run_of_arguments`` takes two steps. ``merge_arguments`` makes one ``Settings`` value of a function's arguments.
-``resolve_settings`` validates that value, and returns the run's config and sources.
-"""
+"""Read the request for a run from the arguments of a function, and pass on what its program has to know."""
 
 from __future__ import annotations
 
 import logging
 import os
 import warnings
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.runtime.run_control.data_defaults import (
-    DataModels,
-    artifacts_for,
-    partition_for,
-    read_run_with_model,
-)
+from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
-from fedbus.agents.runtime.run_control.run_file import RunFile, config_names, run_of
+from fedbus.agents.runtime.run_control.run_file import RunFile, config_names
 from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.agents.tools.starting.raw_sources import is_raw
+from fedbus.agents.tools.starting.request import (
+    ARGUMENTS,
+    RUN_FILE,
+    PreparationListener,
+    RunRequest,
+)
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped
-from fedbus.data.dataset import MANIFEST_NAME, USERS, read_manifest
+from fedbus.data.dataset import MANIFEST_NAME, USERS
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -49,58 +49,57 @@ class ProtectionWarning(UserWarning):
 Settings = Mapping[str, Any] | str | os.PathLike[str] | RunConfig
 
 
-def run_of_arguments(config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts) -> RunFile:
-    """Return config and sources of a run for the arguments of a function such as ``fedbus.simulate``.
+@contextmanager
+def prepared_run(
+    config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts
+) -> Iterator[RunFile]:
+    """Prepare the run for the arguments of a function such as ``fedbus.simulate``. Its files last for the block.
 
     Args:
         config: all settings at once, or None.
-        settings: single settings. The strategy can also be a class.
+        settings: single settings.
 
     Raises:
         TypeError: ``config`` is combined with single settings, data or a model.
         FedbusError: a setting, the data or the model cannot be used.
     """
-    chosen = merge_arguments(config, settings, data, model)
-    if isinstance(chosen, Mapping) and isinstance(strategy := chosen.get("strategy"), type):
-        chosen = {**chosen, "strategy": name_of(strategy)}
-    return resolve_settings(chosen)
+    chosen = config_or_settings(config, settings)
+    if not isinstance(chosen, Mapping) and (data is not None or model is not None):
+        raise TypeError("pass data and model with single settings, not with a whole config")
+    if isinstance(chosen, RunConfig):
+        yield RunFile(chosen, RunSources())
+        return
+    request = request_of(chosen, data, model) if isinstance(chosen, Mapping) else RunRequest.from_file(Path(chosen))
+    # Raw data take long, and the program sees in no other way how they were read.
+    with closing(RunPreparer(PreparationListener(_log) if is_raw(request.source("data")) else None)) as preparer:
+        yield preparer.prepare(request)
 
 
-def merge_arguments(config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts) -> Settings:
-    """Return the config, or the single settings with data and model. ``run_of_arguments`` explains the arguments."""
+def config_or_settings(config: Settings | None, settings: Mapping[str, Any]) -> Settings:
+    """Return the one that is given. Raise TypeError if both are."""
     if config is not None and settings:
         raise TypeError(f"pass a config or settings, not both: {', '.join(settings)}")
-    chosen = settings if config is None else config
-    if data is None and model is None:
-        return chosen
-    if not isinstance(chosen, Mapping):
-        raise TypeError("pass data and model with single settings, not with a whole config")
-    return with_sources(chosen, data, model)
+    return settings if config is None else config
 
 
-def with_sources(settings: Mapping[str, Any], data: Data, model: Artifacts) -> dict[str, Any]:
-    """Return the settings with the folders of data and model, and with fitting numbers of users and examples."""
-    if model is not None and not isinstance(model, str | os.PathLike) and not hasattr(model, "folder"):
-        raise WrongArgumentError(
-            f"model is a folder with artifacts or the result of suggest_model, not {type(model).__name__}",
-            hint="build the artifacts of your own model first: fedbus artifacts build --model FILE.py:NAME -o DIR",
-        )
+def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> RunRequest:
+    """Return the request with these settings, data and model. The strategy can be a class."""
     result = config_names(settings)
+    if isinstance(strategy := result.get("strategy"), type):
+        result["strategy"] = name_of(strategy)
     sources = result["sources"] = dict(result.get("sources", {}))
     if data is not None:
-        users = _users_of(data)
-        fitting = partition_for(
-            read_manifest(users / MANIFEST_NAME),
-            users=result.get("users"),
-            examples=result.get("images_per_user"),
-            partition=sources.get("partition"),
-        )
-        result |= {"users": fitting.users, "images_per_user": fitting.examples}
-        sources |= {"data": users, "partition": fitting.partition}
-        model = model or artifacts_for(users, report=lambda line: None)
-    if model is not None:
-        sources["artifacts"] = model if isinstance(model, str | os.PathLike) else model.folder
-    return result
+        sources["data"] = _path_of(data)
+    if isinstance(model, str | os.PathLike):
+        sources["model" if _is_pretrained(Path(model), sources.get("data")) else "artifacts"] = os.fspath(model)
+    elif model is not None:
+        if not hasattr(model, "folder"):
+            raise WrongArgumentError(
+                f"model is a name, a folder with artifacts or the result of suggest_model, not {type(model).__name__}",
+                hint="build the artifacts of your own model first: fedbus artifacts build --model FILE.py:NAME -o DIR",
+            )
+        sources["artifacts"] = model.folder
+    return RunRequest(result, RUN_FILE if data is None else ARGUMENTS)
 
 
 def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:
@@ -114,29 +113,32 @@ def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:
     lines = []
     for notice in notices:
         if isinstance(notice, DataNotice):
-            logging.getLogger("fedbus").warning(escaped(notice.text))
+            _log(notice.text)
         elif notice.is_warning:
             lines.append(notice.text)
     if lines:
         warnings.warn("\n".join(lines), ProtectionWarning, stacklevel=depth + 2)
 
 
-def _users_of(data: Dataset | str | os.PathLike[str]) -> Path:
-    """Return the folder with the users' examples of prepared data."""
-    folder = data if isinstance(data, str | os.PathLike) else getattr(data, "folder", None)
-    for users in () if folder is None else (Path(folder) / USERS, Path(folder)):
-        if (users / MANIFEST_NAME).is_file():
-            return users
-    raise WrongArgumentError(
-        f"data is the result of fedbus.prepare or a folder of prepared data, not this {type(data).__name__}",
-        hint=f"data=fedbus.prepare({data!r})"[:200],
-    )
+def _log(line: str) -> None:
+    logging.getLogger("fedbus").warning(escaped(line))
 
 
-def resolve_settings(settings: Settings) -> RunFile:
-    """Return config and sources of a run with these settings. If they name only a dataset, a model is chosen for it."""
-    if isinstance(settings, RunConfig):
-        return RunFile(settings, RunSources())
-    if isinstance(settings, Mapping):
-        return run_of(DataModels().complete(config_names(settings), Path()), Path())
-    return read_run_with_model(Path(settings))
+def _path_of(data: Dataset | str | os.PathLike[str]) -> Path:
+    """Return the users' dataset of prepared data, or the path of raw data."""
+    path = data if isinstance(data, str | os.PathLike) else getattr(data, "folder", None)
+    if not isinstance(path, str | os.PathLike):
+        raise WrongArgumentError(
+            f"data is a path or the result of fedbus.prepare, not this {type(data).__name__}",
+            hint="data=fedbus.prepare(…)",
+        )
+    if not Path(path).exists():
+        raise WrongArgumentError(f"{path} does not exist", hint="name a folder of photos, or a file with data")
+    return Path(path) / USERS if (Path(path) / USERS / MANIFEST_NAME).is_file() else Path(path)
+
+
+def _is_pretrained(model: Path, data: str | Path | None) -> bool:
+    """Return whether ``model`` names a model to build. Without raw data, it has to look like ``OWNER/NAME``."""
+    if (artifacts_folder(model) / MANIFEST_NAME).is_file():
+        return False
+    return (data is not None and is_raw(Path(data))) or (len(model.parts) == 2 and not model.parent.exists())

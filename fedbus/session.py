@@ -33,7 +33,7 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 from fedbus.recordings import Recording, load_recording
 from fedbus.results import Event, Report, RunFailedError, public_event, report_of
-from fedbus.run_settings import Settings, merge_arguments, resolve_settings, warn_of
+from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn_of
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -52,8 +52,8 @@ class Fedbus:
     """A connection to a running fedbus, which ``fedbus.local`` and ``fedbus.connect`` open.
 
     Attributes:
-        dashboard: URL of the dashboard with a token. The token allows managing runs if this program has the operator's
-            password, and otherwise watching and training. The URL is empty if this program knows no gateway.
+        dashboard: URL of the dashboard with a token. The token allows managing runs after ``connect`` with the
+            operator's password, and otherwise watching and training. The URL is empty if this program knows no gateway.
     """
 
     def __init__(self, bus: Bus, group: asyncio.TaskGroup, dashboard: str) -> None:
@@ -93,10 +93,11 @@ class Fedbus:
             from_run: An earlier run to continue: its model, data and settings, except for settings given here.
             from_round: The round of ``from_run`` whose model to use, 0 for its base model, or ``"best"``. By default,
                 its newest model is used.
-            data: The result of ``fedbus.prepare``, or its folder. By default, the run trains on the sample data.
-                Without the settings ``users`` and ``examples_per_user``, the run uses most of the data.
-            model: The result of ``Dataset.suggest_model``, which is the default with ``data``, or a folder that
-                ``fedbus artifacts build`` has written.
+            data: Photos, a table or texts, or the result of ``fedbus.prepare`` or its folder. By default, the run
+                trains on the sample. Without the settings ``users`` and ``examples_per_user``, they fit the data.
+            model: A pretrained image classifier for photos, as in the setting ``sources.model``, a folder that
+                ``fedbus artifacts build`` has written, or the result of ``Dataset.suggest_model``, which is the
+                default.
 
         Raises:
             RunFileError: A setting does not exist or has an invalid value.
@@ -108,21 +109,19 @@ class Fedbus:
         """
         if from_run and (data is not None or model is not None):
             raise TypeError("start() takes data and model with single settings, not with a whole config or from_run")
-        chosen = await asyncio.to_thread(merge_arguments, config, settings, data, model)
-        if from_run:
-            if not isinstance(chosen, Mapping):
-                raise TypeError("start() takes from_run with single settings, not with a whole config")
-            before = await find_run(self._bus, from_run.name if isinstance(from_run, Run) else from_run)
-            file = (await successor_of(self._bus, before, from_round, chosen)).file
-        elif from_round is not None:
-            raise TypeError("start() takes from_round only with from_run")
-        else:
-            file = resolve_settings(chosen)
-        run = valid_token(name or new_run_name())
-        warn_of(await start_notices(file, self._bus.objects))
-        await begin_run(self._bus, run, file.config, file.sources)
-        if go:
-            await self._bus.publish(RoundStarted(run=run, round=1))
+        chosen, run = config_or_settings(config, settings), valid_token(name or new_run_name())
+        with contextlib.ExitStack() as files:
+            if from_run:
+                if not isinstance(chosen, Mapping):
+                    raise TypeError("start() takes from_run with single settings, not with a whole config")
+                before = await find_run(self._bus, from_run.name if isinstance(from_run, Run) else from_run)
+                file = (await successor_of(self._bus, before, from_round, chosen)).file
+            elif from_round is not None:
+                raise TypeError("start() takes from_round only with from_run")
+            else:
+                file = await asyncio.to_thread(lambda: files.enter_context(prepared_run(chosen, {}, data, model)))
+            warn_of(await start_notices(file, self._bus.objects))
+            await begin_run(self._bus, run, file.config, file.sources, first_round=go)
         return await self.get_run(run)
 
     async def get_run(self, name: str) -> Run:
@@ -227,7 +226,6 @@ class Run:
         """Return a table as a data frame of pandas: ``rounds``, ``users`` (one row per task) or ``clients``.
 
         Raises:
-            PackageMissingError: Neither pandas nor polars is installed.
             TableUnknownError: There is no table with this name.
         """
         if name == "classes":

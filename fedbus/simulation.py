@@ -27,7 +27,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.recordings import Recording
 from fedbus.results import Event, Report, RunFailedError, public_event
-from fedbus.run_settings import Settings, run_of_arguments, warn_of
+from fedbus.run_settings import Settings, prepared_run, warn_of
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -69,7 +69,7 @@ class Simulation:
         return self.recording.report()
 
     def table(self, name: TableName) -> Any:
-        """Return a table as a data frame of pandas or polars.
+        """Return a table as a data frame of pandas.
 
         Args:
             name: ``rounds``, ``users`` (one row per task), ``clients``, ``classes`` (precision, recall, F1 and
@@ -77,7 +77,6 @@ class Simulation:
 
         Raises:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.
-            PackageMissingError: Neither pandas nor polars is installed.
             TableUnknownError: There is no table with this name.
         """
         if name != "user_results":
@@ -136,8 +135,8 @@ def simulate(
     Args:
         config: All settings at once instead of keyword arguments, as for ``Fedbus.start``.
         name: Name of the run. By default it is derived from the current time.
-        data: The result of ``fedbus.prepare``, or its folder. By default, the run trains on the sample data.
-        model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
+        data: The users' data, as for ``Fedbus.start``. By default, the run trains on the sample data.
+        model: The model to train, as for ``Fedbus.start``.
         workers: Largest number of worker processes. By default, there is one for each core.
         devices: The users' devices, which decide in virtual time which updates are late or lost: a name such as
             ``"phones"``, with settings as in ``"phones,slow=0.2"``, or a file. By default, no update is late or lost.
@@ -162,9 +161,6 @@ def simulate(
         SimulationRefusedError: The run cannot be labelled, or has users at edge sites.
         FedbusError: Data or model are missing or damaged, or they do not fit each other.
     """
-    file = run_of_arguments(config, settings, data, model)
-    notices = without_waiting(start_notices(file, is_simulated=True))
-    warn_of(notice for notice in notices if not (own_data and isinstance(notice, DataNotice)))
 
     def show(stored: Stored) -> None:
         assert watch is not None
@@ -183,7 +179,10 @@ def simulate(
         watch=None if watch is None else show,
     )
     run = valid_token(name or new_run_name("simulation"))
-    simulated = simulate_run(run, file.config, file.sources, options)
+    with prepared_run(config, settings, data, model) as file:
+        notices = without_waiting(start_notices(file, is_simulated=True))
+        warn_of(notice for notice in notices if not (own_data and isinstance(notice, DataNotice)))
+        simulated = simulate_run(run, file.config, file.sources, options)
     simulation = Simulation(simulated, has_updates=updates)
     if simulated.finished.status == "failed":
         failure = RunFailedError(f"run {run} failed: {simulated.finished.reason}", hint="error.run has its events")

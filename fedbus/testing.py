@@ -46,7 +46,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import payloads
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.results import Event
-from fedbus.run_settings import Settings, run_of_arguments
+from fedbus.run_settings import Settings, prepared_run
 from fedbus.simulation import Simulation
 
 if TYPE_CHECKING:
@@ -134,8 +134,8 @@ def simulate(
 
     Args:
         config: All settings at once instead of keyword arguments, as for ``Fedbus.start``.
-        data: The result of ``fedbus.prepare``. By default, the run trains on the sample data.
-        model: The result of ``Dataset.suggest_model``, or a folder that ``fedbus artifacts build`` has written.
+        data: The users' data, as for ``Fedbus.start``. By default, the run trains on the sample data.
+        model: The model to train, as for ``Fedbus.start``.
         devices: The users' devices, as for ``fedbus.simulate``, or an object of your own with the methods of ``Fleet``.
             By default, all are equal, and none drops out.
         faults: What goes wrong: results of ``lose_update``, ``slow_down``, ``go_offline`` and ``crash``.
@@ -147,29 +147,29 @@ def simulate(
         FedbusError: A setting, the data or the model cannot be used.
         ValueError: A fault has an unknown user or round, or it did not take effect in this run.
     """
-    file = run_of_arguments(config, settings, data, model)
-    if not isinstance(file.sources, RunSources):
-        raise SimulationRefusedError("a simulation needs data and model from files", hint="replace [objects]")
-    restarts, faulty = list[Restart](), list[DeviceFault]()
-    for fault in faults:
-        _check_names(fault, file.config)
-        if isinstance(fault, Restart):
-            restarts.append(fault)
-        else:
-            faulty.append(fault)
-    fleet = open_fleet(devices, file.config.seed) if isinstance(devices, str) else devices
-    options = SimulationOptions(
-        workers=1,
-        devices=FaultyFleet(fleet, faulty),
-        starts_at=starts_at,
-        keeps_updates=True,
-        train=train,
-        restarts=restarts,
-    )
-    sources = file.sources
-    if evaluated is not None:
-        sources = replace(sources, held_out=_some_examples(sources.evaluated_on, evaluated))
-    simulated = simulate_run("trial", file.config, sources, options)
+    with prepared_run(config, settings, data, model) as file:
+        if not isinstance(file.sources, RunSources):
+            raise SimulationRefusedError("a simulation needs data and model from files", hint="replace [objects]")
+        restarts, faulty = list[Restart](), list[DeviceFault]()
+        for fault in faults:
+            _check_names(fault, file.config)
+            if isinstance(fault, Restart):
+                restarts.append(fault)
+            else:
+                faulty.append(fault)
+        fleet = open_fleet(devices, file.config.seed) if isinstance(devices, str) else devices
+        options = SimulationOptions(
+            workers=1,
+            devices=FaultyFleet(fleet, faulty),
+            starts_at=starts_at,
+            keeps_updates=True,
+            train=train,
+            restarts=restarts,
+        )
+        sources = file.sources
+        if evaluated is not None:
+            sources = replace(sources, held_out=_some_examples(sources.evaluated_on, evaluated))
+        simulated = simulate_run("trial", file.config, sources, options)
     _check_effects([*restarts, *faulty], simulated)
     return Trial(simulated, has_updates=True)
 

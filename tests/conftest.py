@@ -19,7 +19,7 @@ import pytest
 import pytest_asyncio
 
 import fedbus.agents.core.schemas.events  # noqa: F401 - declares the events that all tests use
-from fedbus.agents.gateway import data_jobs
+from fedbus.agents.tools.dashboard import data_jobs
 from fedbus.artifacts.engines import why_no_training_build
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus

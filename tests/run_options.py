@@ -1,15 +1,31 @@
-"""Build the config of a run as ``fedbus run start`` does."""
+"""Build the config of a run from options or a file, as ``fedbus run start`` does."""
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.tools.cli.options import given_options, given_settings
-from fedbus.agents.tools.cli.run_options import run_of_settings
+from fedbus.agents.runtime.run_control.run_file import RunFile, run_of_choices
+from fedbus.agents.tools.cli.options import given_options
+from fedbus.agents.tools.cli.run_options import print_defaults, request_of
+from fedbus.agents.tools.starting.preparer import RunPreparer, convert_counts
+from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
+from fedbus.run_settings import prepared_run
 
 
 def config_of_options(**options: Any) -> RunConfig:
     """Return the config for these options, which are named with underscores. The data need not exist."""
     assert len(given_options(options)) == len(options), "an option does not exist"
-    return run_of_settings(given_settings(options)).config
+    run = run_of_choices(convert_counts(request_of(options).settings))
+    print_defaults(run)
+    return run.config
+
+
+def run_in_file(path: Path, say=lambda line: None) -> RunFile:
+    return RunPreparer(PreparationListener(say)).prepare(RunRequest.from_file(path))
+
+
+def run_in_python(data=None, model=None, **settings: Any) -> RunFile:
+    with prepared_run(None, settings, data, model) as run:
+        return run

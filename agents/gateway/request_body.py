@@ -1,15 +1,18 @@
-"""Read the JSON body of a request that changes something, in a way that other web sites cannot imitate."""
+"""Read the body of a request in a way that other web sites cannot imitate, and answer an invalid one."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 from starlette.requests import Request
+from starlette.responses import PlainTextResponse, Response
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
 
+Handler = Callable[[Request], Awaitable[Response]]
 MAX_BODY = 64 << 10
 """Maximum bytes of a request. The longest one, a form with every field filled in, has a quarter of that."""
 
@@ -59,3 +62,23 @@ async def read_bytes(request: Request, content_type: str, limit: int) -> bytes:
         if len(body) > limit:
             raise OrderError(f"a request may have at most {limit} bytes")
     return bytes(body)
+
+
+def reporting_errors(
+    handler: Handler, *, not_found: tuple[type[FedbusError], ...] = (), spell: Callable[[str], str] = str
+) -> Handler:
+    """Wrap a handler so that a ``FedbusError`` becomes a response with its message and code.
+
+    Args:
+        not_found: errors with the status 404. Others have 400.
+        spell: converts the names of settings in the message.
+    """
+
+    async def handled(request: Request) -> Response:
+        try:
+            return await handler(request)
+        except FedbusError as error:
+            text = spell(f"{error.message} ({error.hint})" if error.hint else error.message)
+            return PlainTextResponse(f"{text} [{error.code}]\n", 404 if isinstance(error, not_found) else 400)
+
+    return handled

@@ -9,13 +9,12 @@ import resource
 import ssl
 from collections.abc import AsyncIterator
 from pathlib import Path
+from pkgutil import resolve_name
 
 from fedbus.agents.core.client_protocol.messages import MAX_FRAME_BYTES
 from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.gateway.connection_limits import ConnectionLimits
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.data_control import DataControl
-from fedbus.agents.gateway.run_control import may_manage_runs
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import limited_protocols
 from fedbus.agents.gateway.web import Routing, application
@@ -26,6 +25,8 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 
 log = logging.getLogger(__name__)
+DASHBOARD = "fedbus.agents.tools.dashboard.routes:with_dashboard"
+"""Import path of the default ``Routing``. The gateway knows nothing else of the dashboard's forms and uploads."""
 
 
 class TlsFilesError(FedbusError):
@@ -59,11 +60,9 @@ async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing 
     hint = "set FEDBUS_GATEWAY_PORT to a free port, or to 0 to get one"
     with listening(settings.host, settings.port, scheme="https" if tls else "http", hint=hint) as listener:
         driver = CoreDriver(bus, settings)
-        data = DataControl(settings, may_manage_runs=may_manage_runs(bus.connection.settings, settings))
-        app = application(driver, data, stop, routing)
         async with (
+            application(driver, stop, routing or resolve_name(DASHBOARD)) as app,
             driver,
-            data.running(),
             serving(
                 app,
                 listener,

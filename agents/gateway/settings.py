@@ -11,6 +11,8 @@ from fedbus.agents.core.client_protocol.limits import BAN_S, Limits
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT
 from fedbus.agents.runtime.settings import TextList
+from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.schemas.payload import OPERATOR
 
 
 class GatewaySettings(BaseSettings, Limits):
@@ -123,3 +125,7 @@ class GatewaySettings(BaseSettings, Limits):
         validation_alias=AliasChoices("FEDBUS_GATEWAY_BAN_S", "FEDBUS_GATEWAY_SHUT_OUT_S"),
         description="seconds for which a client is banned",
     )
+
+    def may_manage_runs(self, broker: BusSettings) -> bool:
+        """Return whether the gateway can publish as the operator: it has the login, or the broker has no roles."""
+        return self.operator_password is not None or (broker.user in (None, OPERATOR) and broker.creds is None)

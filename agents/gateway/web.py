@@ -8,7 +8,8 @@ import logging
 import os
 import re
 import socket
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
@@ -21,21 +22,17 @@ from starlette.routing import BaseRoute, Mount, Route, WebSocketRoute, request_r
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fedbus.agents.core.client_protocol.access import Grant, Required
+from fedbus.agents.core.client_protocol.access import Grant
 from fedbus.agents.gateway.access import GRANT, aborted_with_token
 from fedbus.agents.gateway.client_package import ClientPackage
 from fedbus.agents.gateway.client_paths import ClientPaths
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.cross_origin import METHODS, PUBLIC_HEADERS, CrossOrigin, OriginRule, is_preflight
-from fedbus.agents.gateway.data_control import DataControl
-from fedbus.agents.gateway.downloads import Downloads, FileName
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.objects import Objects
 from fedbus.agents.gateway.origins import usable_origins
-from fedbus.agents.gateway.privacy_audits import PrivacyAudits
-from fedbus.agents.gateway.run_control import Handler, RunControl, reporting_errors
-from fedbus.agents.gateway.run_photos import RunPhotos
+from fedbus.agents.gateway.request_body import Handler
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.websocket import ClientSocket
 from fedbus.agents.runtime.machine import is_loopback
@@ -273,12 +270,13 @@ def _transport_security(settings: GatewaySettings) -> dict[str, str]:
     return {"Strict-Transport-Security": f"max-age={settings.hsts_s}"}
 
 
-Routing = Callable[[CoreDriver, list[BaseRoute]], list[BaseRoute]]
-"""A function that gets the gateway's usual routes, and returns those to serve."""
+Routing = Callable[[CoreDriver, list[BaseRoute]], AbstractAsyncContextManager[list[BaseRoute]]]
+"""How a feature adds or removes paths: it gets the gateway's own routes, and yields those to serve."""
 
 
-def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, routing: Routing | None = None) -> ASGIApp:
-    """Return the application; ``stop`` ends its event feeds, which would otherwise keep the server from stopping."""
+@asynccontextmanager
+async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing) -> AsyncIterator[ASGIApp]:
+    """Yield the application; ``stop`` ends its event feeds, which would otherwise keep the server from stopping."""
     settings = driver.settings
 
     def is_open() -> bool:
@@ -288,11 +286,7 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, rout
     package = ClientPaths(ClientPackage(settings.static_dir), origins)
     objects = Objects(driver)
     feed = EventFeed(driver, stop)
-    run_control = RunControl(driver, data.folder)
     helpers = HelperPaths(driver, stop)
-    audits = reporting_errors(PrivacyAudits(driver.bus))
-    photos = reporting_errors(RunPhotos(driver.bus))
-    downloads = Downloads(driver.bus)
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
@@ -317,7 +311,11 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, rout
 
     async def me(request: Request) -> Response:
         grant: Grant = request.scope[GRANT]
-        about = {"role": grant.role, "steers": run_control.allowed, "version": version("fedbus")}
+        about = {
+            "role": grant.role,
+            "steers": settings.may_manage_runs(driver.bus.connection.settings),
+            "version": version("fedbus"),
+        }
         return JSONResponse(about | ({} if grant.run is None else {"run": grant.run}))
 
     async def not_upgraded(_: Request) -> Response:
@@ -332,43 +330,17 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, rout
     if (settings.static_dir / "index.html").is_file():
         dashboard = Mount("/", DashboardFiles(directory=settings.static_dir, html=True))
 
-    def control(path: str, handler: Handler, method: str = "POST") -> Route:
-        return Route(path, guard("admin", endpoint(reporting_errors(handler))), methods=[method])
-
     def of_helper(path: str, handler: Handler, method: str = "POST") -> Route:
         return Route(f"/helpers/{{helper}}/{path}", guard("help", endpoint(for_helper(handler))), methods=[method])
-
-    def download(role: Required, name: FileName, folder: str = "/runs/{run}") -> Route:
-        # A token for one run is public, so it may not start processes.
-        return Route(f"{folder}/{name}", guard(role, aborted_with_token(partial(downloads.serve, name))))
 
     routes = [
         *Telemetry("gateway", [source], driver.bus).routes(guard=partial(guard, "watch")),
         Route("/me", guard("watch", endpoint(me), one_run=True)),
-        control("/runs/new", run_control.form, "GET"),
-        control("/runs/check", run_control.check),
-        control("/runs/{run}/rounds", run_control.start_round),
-        control("/runs/{run}/cancel", run_control.cancel),
-        control("/invitations", run_control.invite),
-        control("/data", data.listing, "GET"),
-        control("/data", data.begin),
-        control("/data/{id}", data.state, "GET"),
-        control("/data/{id}/summary", data.summary, "GET"),
-        control("/data/{id}/files", data.receive),
-        control("/data/{id}/prepare", data.prepare),
-        control("/data/{id}/delete", data.delete),
         Route("/runs", guard("watch", endpoint(runs), one_run=True), methods=["GET"]),
-        control("/runs", run_control.start),
         Route("/runs/{run}/events", guard("any", feed, one_run=True)),
         Route("/runs/{run}/standardisation", guard("train", endpoint(standardisation), one_run=True)),
         Route("/runs/{run}/schema", guard("train", endpoint(schema), one_run=True)),
         Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)), one_run=True)),
-        Route("/runs/{run}/rounds/{round:int}/users/{user}/audit", guard("train", endpoint(audits))),
-        Route("/runs/{run}/photos", guard("train", endpoint(photos), one_run=True)),
-        download("train", "model.zip", "/runs/{run}/rounds/{round:int}"),
-        download("watch", "rounds.csv"),
-        download("watch", "report.html"),
-        download("train", "report-with-photos.html"),
         Route("/clients", guard("admin", endpoint(clients))),
         of_helper("runs", helpers.runs, "GET"),
         of_helper("statements", helpers.statement),
@@ -377,15 +349,13 @@ def application(driver: CoreDriver, data: DataControl, stop: asyncio.Event, rout
         WebSocketRoute("/ws", ClientSocket(driver, origins).__call__),
         Route("/ws", not_upgraded),
         *package.routes(),
-        # Earlier names of paths above, for dashboards that were opened before an upgrade.
-        control("/form", run_control.form, "GET"),
-        control("/runs/{run}/end", run_control.cancel),
+        # An earlier name of a path above, for dashboards that were opened before an upgrade.
         Route("/runs/{run}/scaling", guard("train", endpoint(standardisation), one_run=True)),
         dashboard,
     ]
-    routes = routing(driver, routes) if routing else routes
-    post_paths = [route.path_regex for route in routes if isinstance(route, Route) and "POST" in (route.methods or ())]
     headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | _transport_security(settings)
     names = _own_names(settings.host, settings.hosts)
-    shared = CrossOrigin(Starlette(routes=routes), origins, package.is_public)
-    return WithHeaders(HostGuard(shared, names, post_paths, is_open=is_open), headers, package.is_public)
+    async with routing(driver, routes) as served:
+        post_paths = [it.path_regex for it in served if isinstance(it, Route) and "POST" in (it.methods or ())]
+        shared = CrossOrigin(Starlette(routes=served), origins, package.is_public)
+        yield WithHeaders(HostGuard(shared, names, post_paths, is_open=is_open), headers, package.is_public)

@@ -35,7 +35,7 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
-from fedbus.agents.tools.cli.demo_choices import ENCODING
+from fedbus.agents.tools.starting.recommended import ENCODING
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 from fedbus.data.preparing.options import Preparation

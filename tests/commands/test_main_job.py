@@ -20,8 +20,8 @@ from transformers import ViTForImageClassification, ViTImageProcessorPil
 
 import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RunStarted, UpdateSubmitted
-from fedbus.agents.tools.cli.demo_choices import ENCODING
 from fedbus.agents.tools.cli.run_source import RECORDING
+from fedbus.agents.tools.starting.recommended import ENCODING
 from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 from tests.commands.conftest import Shell

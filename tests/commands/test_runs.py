@@ -10,12 +10,12 @@ import pytest
 
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE_DECAY, LabellingSpec, QuorumSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.data_defaults import read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml
 from fedbus.artifacts.manifest import load_manifest
 from tests.builders import config, run_started
 from tests.commands.conftest import Shell
 from tests.conftest import wait_for
+from tests.run_options import run_in_file
 
 START = ("run", "start", "--users", "3", "--images", "2", "--rounds", "2")
 
@@ -117,7 +117,7 @@ def test_every_setting_survives_the_way_through_a_file(tmp_path: Path) -> None:
     )
     path = tmp_path / "run.toml"
     path.write_text(as_toml(run_started(wanted)))
-    assert read_run_with_model(path).config == wanted
+    assert run_in_file(path).config == wanted
 
 
 def test_a_file_has_the_documented_names() -> None:
@@ -132,13 +132,13 @@ def test_a_file_has_the_documented_names() -> None:
 def test_clipping_to_the_median_is_switched_off_with_0(tmp_path: Path) -> None:
     path = tmp_path / "run.toml"
     path.write_text("clip_to_median = 0\n")
-    assert read_run_with_model(path).config.clip_to_median is None
+    assert run_in_file(path).config.clip_to_median is None
 
 
 def test_what_a_file_leaves_out_has_its_default(tmp_path: Path) -> None:
     path = tmp_path / "run.toml"
     path.write_text("rounds = 3\n[quorum]\nfraction = 0.5\n[sources]\npartition = 'iid'\n")
-    read = read_run_with_model(path)
+    read = run_in_file(path)
     assert (read.config.rounds, read.config.users, read.config.quorum) == (3, 100, QuorumSpec(fraction=0.5))
     assert read.config.training.learning_rate == load_manifest(DEFAULT_ARTIFACTS).optimizer.learning_rate
     assert read.config.training.learning_rate_decay == LEARNING_RATE_DECAY
@@ -167,7 +167,7 @@ def test_a_file_that_says_what_no_run_has_is_refused_in_words(text: str, said: s
     path = tmp_path / "run.toml"
     path.write_text(text)
     with pytest.raises(RunFileError, match=said):
-        read_run_with_model(path)
+        run_in_file(path)
 
 
 @pytest.mark.parametrize(
@@ -187,10 +187,10 @@ def test_a_misspelt_setting_is_refused_with_a_similar_one(text: str, hint: str, 
     path = tmp_path / "run.toml"
     path.write_text(text)
     with pytest.raises(RunFileError) as refused:
-        read_run_with_model(path)
+        run_in_file(path)
     assert refused.value.hint.startswith(hint)
 
 
 def test_a_file_that_is_not_there_is_refused_in_words(tmp_path: Path) -> None:
     with pytest.raises(RunFileError, match="cannot be read"):
-        read_run_with_model(tmp_path / "none.toml")
+        run_in_file(tmp_path / "none.toml")

@@ -55,6 +55,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.spelling import as_options
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
@@ -228,7 +229,7 @@ class RunState:
         except ValidationError as error:
             self.problem = f"dataset: {describe_error(error)}"
         except FedbusError as error:
-            self.problem = f"{error.message} ({error.hint})"
+            self.problem = as_options(f"{error.message} ({error.hint})")
 
     def read_users(self, dataset: RunDataset) -> None:
         """Read the users from the run's dataset, without validating the run's settings."""

@@ -1,14 +1,16 @@
-"""Refuse settings that cannot work in a protected run, each with its reason."""
+"""Apply the rules for the settings of a protected run: which ones conflict, and which ones a later run keeps."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.rounds.privacy_budget import largest_clip_norm
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.protection import MAX_NOISE, MIN_CLIP_NORM, ProtectionSpec
 from fedbus.agents.core.schemas.run_config import FEDNOVA, SCAFFOLD, RunConfig
+from fedbus.agents.core.schemas.setting_list import Settings, tables_merged
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy
@@ -43,29 +45,59 @@ def check_protection(config: RunConfig, *, knows_users: bool = True) -> None:
             raise ProtectionConflictError(reason, hint=hint)
 
 
+def with_changed_protection(earlier: Settings, changes: Settings) -> dict[str, Any]:
+    """Return an earlier run's settings with changes, which can switch its protection off or give it another budget."""
+    before, change = earlier.get("protection"), changes.get("protection")
+    change = {"enabled": True} if change is True else change
+    if not (before and isinstance(change, Mapping)):
+        return tables_merged(earlier, changes)
+    if change.get("enabled") is False:
+        before = {}
+    elif change.get("epsilon") not in (None, before.get("epsilon")):
+        # Another budget determines the noise.
+        before = {name: value for name, value in before.items() if name != "noise"}
+    return tables_merged(earlier, changes) | {"protection": {**before, **change}}
+
+
+def with_same_noise(config: RunConfig, changes: Settings) -> RunConfig:
+    """Fix the noise of a fork that has only the remaining rounds, unless its changes set budget or noise.
+
+    The remaining rounds would otherwise spend a whole budget. The original run has passed the checks with this noise.
+    """
+    change = changes.get("protection", {})
+    is_kept = isinstance(change, Mapping) and change.keys() <= {"helpers", "helper_wait_s", "force"}
+    if config.protection is None or not is_kept:
+        return config
+    kept = config.protection.model_copy(update={"noise": terms_of(config).noise, "force": True})
+    return config.model_copy(update={"protection": kept})
+
+
 def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
     training, strategy = config.training, config.strategy
-    other = "use --strategy fedavg, anchored, fedavgm, fedadagrad, fedadam or fedyogi"
+    other = "use `strategy=fedavg`, anchored, fedavgm, fedadagrad, fedadam or fedyogi"
     if strategy == SCAFFOLD:
-        yield "--strategy scaffold keeps a state for each user on the server, which would reveal their updates", other
+        yield "`strategy=scaffold` keeps a state for each user on the server, which would reveal their updates", other
     if strategy == FEDNOVA:
-        yield "--strategy fednova needs the number of steps of each user, and a protected run hides it", other
+        yield "`strategy=fednova` needs the number of steps of each user, and a protected run hides it", other
     with attributed_to_strategy(strategy, "new_accumulator"):
         accumulator = create_strategy(strategy, config.strategy_settings).new_accumulator(1)
     if type(accumulator) is not RunningMean:
-        yield f"--strategy {strategy} looks at single updates, and a protected run has only their sum", other
+        yield f"`strategy={strategy}` looks at single updates, and a protected run has only their sum", other
     if training.has_personal_models:
-        option = "--personal" if training.personal else "--ditto"
+        option = "`training.personal`" if training.personal else "`training.ditto`"
         yield f"{option} keeps each user's personal model on the server, where no mask hides it", f"omit {option}"
     if config.clip_to_median is not None:
         yield (
-            "--clip-to-median needs the norm of each update, and in a protected run nobody sees it",
-            "use --max-update-norm, to which clients clip, and perhaps --adaptive-clipping",
+            "`clip_to_median` needs the norm of each update, and in a protected run nobody sees it",
+            "use `max_update_norm`, to which clients clip, and perhaps `protection.adaptive_clipping`",
         )
     if config.held_back:
-        yield "--held-back needs the predictions of each user, and a protected run hides them", "omit --held-back"
+        yield "`held_back` needs the predictions of each user, and a protected run hides them", "omit `held_back`"
     if training.encoding != "float32":
-        yield f"a mask hides every bit of an update, so --encoding {training.encoding} cannot leave any out", "omit it"
+        yield (
+            f"a mask hides every bit of an update, so `training.encoding={training.encoding}` cannot leave any out",
+            "omit it",
+        )
     if config.attack is not None and config.attack.changes_updates:
         yield (
             f"the attack {config.attack.kind} replaces single updates, and a protected run has only their sum",
@@ -77,9 +109,9 @@ def _asynchronous_conflicts(config: RunConfig, spec: ProtectionSpec) -> Iterator
     if config.asynchronous is None:
         return
     if config.asynchronous.staleness_exponent:
-        yield "the server cannot scale down a masked update that is stale", "pass --staleness-exponent 0"
+        yield "the server cannot scale down a masked update that is stale", "pass `asynchronous.staleness_exponent=0`"
     if spec.adaptive_clipping:
-        yield "all updates of a sum need the same largest norm, also stale ones", "omit --adaptive-clipping"
+        yield "all updates of a sum need the same largest norm, also stale ones", "omit `protection.adaptive_clipping`"
 
 
 def _impossible_numbers(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
@@ -87,20 +119,26 @@ def _impossible_numbers(config: RunConfig, spec: ProtectionSpec) -> Iterator[Con
     if stragglers is not None and stragglers.drop:
         updates = min(updates, config.selected_users - int(stragglers.fraction * config.selected_users + 0.5))
     if updates < spec.min_users:
-        more = "a larger --buffer" if config.asynchronous and config.asynchronous.buffer else "more --users"
+        more = (
+            "a larger `asynchronous.buffer`" if config.asynchronous and config.asynchronous.buffer else "more `users`"
+        )
         yield (
             f"a round has {number_of(updates, 'updates')}, and helpers reveal no sum of fewer than {spec.min_users}",
-            f"use {more} or a larger --fraction; a smaller --min-users hides each update among fewer",
+            f"use {more} or a larger `fraction`; a smaller `protection.min_users` hides each update among fewer",
         )
     terms = terms_of(config)
     if terms.max_participations == 0:
-        yield f"with --noise {terms.noise:g}, one round spends more than --epsilon {spec.epsilon:g}", "omit --noise"
+        yield (
+            f"with `protection.noise={terms.noise:g}`, one round spends more than "
+            f"`protection.epsilon={spec.epsilon:g}`",
+            "omit `protection.noise`",
+        )
     if terms.noise > MAX_NOISE:
-        yield f"this budget needs a noise above {MAX_NOISE:,.0f}", "use a larger --epsilon or fewer --rounds"
+        yield f"this budget needs a noise above {MAX_NOISE:,.0f}", "use a larger `protection.epsilon` or fewer `rounds`"
     assert config.clip_norm is not None
     largest = largest_clip_norm(config)
     if not MIN_CLIP_NORM <= config.clip_norm <= largest:
         yield (
             f"the sums of this run have no room for updates of the norm {config.clip_norm:g}",
-            f"use a --max-update-norm from {MIN_CLIP_NORM:g} to {int(largest):,}",
+            f"use a `max_update_norm` from {MIN_CLIP_NORM:g} to {int(largest):,}",
         )

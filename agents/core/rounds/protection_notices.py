@@ -76,7 +76,7 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_sites: bool
     if (share := noise_share(config, parameters)) > REFUSED_NOISE_SHARE and not config.protection.force:
         raise NoiseTooStrongError(
             f"the model is unlikely to learn: {_noise_in_words(config, share)}",
-            hint=f"use {_remedies(config, parameters, share)}; --force, or protection.force=true, starts it anyway",
+            hint=f"use {_remedies(config, parameters, share)}; `protection.force=true` starts it anyway",
         )
 
 
@@ -126,13 +126,15 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     else:
         yield Notice(
             "Updates are masked in logs and recordings. The operator can unmask them. To prevent that, add somebody "
-            f"else's helper: --helper {OWN_HELPER} --helper NAME.",
+            f"else's helper: name both {OWN_HELPER} and the other one in `protection.helpers`.",
             True,
         )
     yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
     yield Notice("One hostile client can spoil a sum, so invite only people whom you know.")
     if config.steps.select == "mismatched":
-        yield Notice("The time of a task reveals how many images were misclassified: use --train-on all.", True)
+        yield Notice(
+            "The time of a task reveals how many images were misclassified: use `training.train_on=all`.", True
+        )
 
 
 def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunConfig | None) -> Iterator[str]:
@@ -148,13 +150,18 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
     spread = report_deviation(config.round_updates, len(terms.helpers), terms.noise) / MAX_REPORT_DEVIATION
     if config.protection is not None and config.protection.adaptive_clipping and spread >= 1:
         yield (
-            "--adaptive-clipping will not move the norm: under this noise, it needs "
-            f"{number_of(math.floor(config.round_updates * spread) + 1, 'users')} in a round. Set --max-update-norm."
+            "`protection.adaptive_clipping` will not move the norm: under this noise, it needs "
+            f"{number_of(math.floor(config.round_updates * spread) + 1, 'users')} in a round. Set `max_update_norm`."
         )
     if terms.epsilon > LARGEST_USEFUL_EPSILON:
-        yield f"An ε above {LARGEST_USEFUL_EPSILON:g} is too weak for a formal promise. --epsilon sets a smaller one."
+        yield (
+            f"An ε above {LARGEST_USEFUL_EPSILON:g} is too weak for a formal promise. `protection.epsilon` "
+            "sets a smaller one."
+        )
     if terms.delta * config.users >= 1:
-        yield f"A δ that is not below 1 / users allows revealing a user: use --delta {0.1 / config.users:.0e}."
+        yield (
+            f"A δ that is not below 1 / users allows revealing a user: use `protection.delta={0.1 / config.users:.0e}`."
+        )
     elif terms.is_weak and terms.epsilon <= LARGEST_USEFUL_EPSILON:
         judged = epsilon_of(terms.noise, terms.max_participations, DEFAULT_DELTA)
         yield f"Clients judge ε at δ = {DEFAULT_DELTA:g}. There it is {judged:g}, too weak for a formal promise."
@@ -194,11 +201,11 @@ def _remedies(config: RunConfig, parameters: int, share: float) -> str:
     excess = share / WARNED_NOISE_SHARE
     users = number_of(math.ceil(config.users * excess), "users")
     if config.asynchronous is not None and config.asynchronous.buffer:
-        users += f" with --buffer {math.ceil(config.round_updates * excess)}"
+        users += f" with `asynchronous.buffer={math.ceil(config.round_updates * excess)}`"
     remedies = [users]
     if (epsilon := _useful_epsilon(config, share)) is not None:
         has_noise = config.protection is not None and config.protection.noise is not None
-        remedies.append(f"--epsilon {epsilon}{' without --noise' if has_noise else ''}")
+        remedies.append(f"`protection.epsilon={epsilon}`{' without `protection.noise`' if has_noise else ''}")
     if fewer := math.floor(parameters / excess**2):
         remedies.append(f"a model with {fewer:,} trainable parameters instead of {parameters:,}")
     return ", or ".join(remedies)

@@ -49,9 +49,9 @@ def statistics_warnings(config: RunConfig, manifest: ArtifactManifest) -> list[s
     elif config.clip_norm is not None:
         why = "they count towards the norm to which updates are clipped"
     elif config.encoding.startswith("topk"):
-        why = f"--encoding {config.encoding} sends only some of them, in place of weights"
+        why = f"`training.encoding={config.encoding}` sends only some of them, in place of weights"
     elif config.asynchronous is not None and strategy and strategy.AVERAGES_STATISTICS:
-        why = f"--strategy {config.strategy} mixes those of models of different ages"
+        why = f"`strategy={config.strategy}` mixes those of models of different ages"
     else:
         return []
     text = f"The batch norms will have inexact running statistics: {why}. A model with GroupNorm needs none."

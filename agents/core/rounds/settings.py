@@ -54,18 +54,19 @@ def check_settings(config: RunConfig) -> None:
     check_protection(config)
     if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(config.round_updates):
         raise SettingsConflictError(
-            f"strategy {config.strategy}: {problem}", hint="change --users, --fraction or the settings of the strategy"
+            f"strategy {config.strategy}: {problem}", hint="change `users`, `fraction` or the settings of the strategy"
         )
     parse_encoding(config.training.encoding)
     if config.training.batch_size is not None and config.steps.batch_size is None:
         raise SettingsConflictError(
-            "with --train-on misclassified, the batch size is fixed: a batch is one image and its augmented copies",
-            hint="train on all examples (--train-on all), or omit the batch size",
+            "with `training.train_on=misclassified`, the batch size is fixed: a batch is one image and its "
+            "augmented copies",
+            hint="train on all examples (`training.train_on=all`), or omit the batch size",
         )
     if config.kind != DEFAULT_KIND and config.labelling.provider != "truth":
         raise SettingsConflictError(
             f"the labeller {config.labelling.provider} needs images, and {config.kind} has none",
-            hint="use the labels of the dataset (--labeller truth)",
+            hint="use the labels of the dataset (`labelling.provider=truth`)",
         )
     _check_client_methods(config)
     _check_target(config)
@@ -78,10 +79,10 @@ def check_settings(config: RunConfig) -> None:
 def _check_target(config: RunConfig) -> None:
     target, criterion = config.stop_at, config.criterion
     if target is not None and target > 1 and criterion.is_more_better:
-        fraction = f"for {target:g} %, write --stop-at {target / 100:g}"
+        fraction = f"for {target:g} %, write `stop_at={target / 100:g}`"
         raise SettingsConflictError(
-            f"no model reaches --stop-at {target:g}, because {criterion.name} is at most 1",
-            hint=fraction if target <= 100 else "write a fraction, such as --stop-at 0.8",
+            f"no model reaches `stop_at={target:g}`, because {criterion.name} is at most 1",
+            hint=fraction if target <= 100 else "write a fraction, such as `stop_at=0.8`",
         )
 
 
@@ -97,13 +98,13 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
     """
     criterion, halves = config.criterion, halves_of(len(labels))
     if problem := criterion.problem_with(classes, is_quantity=config.kind == REGRESSION):
-        raise SettingsConflictError(f"--best-by {criterion}: {problem}")
+        raise SettingsConflictError(f"`best_by={criterion}`: {problem}")
     more = "hold out more examples: fedbus data prepare SOURCE --held-out FRACTION"
     if halves is None and config.has_stop_rule:
         raise SettingsConflictError(
             f"stopping early needs {MIN_EXAMPLES} held-out examples, and there are {len(labels)}: one half of them "
             "decides, and the other measures the result",
-            hint=f"{more}; or omit --stop-after and --stop-at",
+            hint=f"{more}; or omit `stop_after` and `stop_at`",
         )
     parts = {"": labels}
     if halves is not None:
@@ -115,7 +116,7 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
             problem = "only one class"
         if problem:
             raise SettingsConflictError(
-                f"--best-by {criterion}: there is {problem} in {part}the held-out examples",
+                f"`best_by={criterion}`: there is {problem} in {part}the held-out examples",
                 hint=f"{more}; or use another criterion",
             )
 
@@ -124,9 +125,9 @@ def _check_client_methods(config: RunConfig) -> None:
     """Check the settings of methods that change the training on clients."""
     training = config.training
     keeping = (
-        ("--strategy scaffold", config.strategy == SCAFFOLD),
-        ("--personal", training.personal),
-        ("--ditto", training.ditto),
+        ("`strategy=scaffold`", config.strategy == SCAFFOLD),
+        ("`training.personal`", training.personal),
+        ("`training.ditto`", training.ditto),
     )
     used = [option for option, value in keeping if value]
     if len(used) > 1:
@@ -137,7 +138,7 @@ def _check_client_methods(config: RunConfig) -> None:
     if used and config.asynchronous is not None:
         raise SettingsConflictError(
             f"{used[0]} needs rounds that wait for their own tasks, and an asynchronous run has none",
-            hint=f"omit {used[0]}, or omit --buffer and --period",
+            hint=f"omit {used[0]}, or omit `asynchronous.buffer` and `asynchronous.period_s`",
         )
     if config.strategy == FEDNOVA and training.proximal:
         _check_normalisation(training)
@@ -145,11 +146,13 @@ def _check_client_methods(config: RunConfig) -> None:
     if stragglers is not None and not stragglers.drop and training.epochs == 1:
         raise SettingsConflictError(
             "stragglers train fewer epochs than other users, and the run has only one",
-            hint="set more epochs (--epochs 5), or leave stragglers out of the rounds (--drop-stragglers)",
+            hint="set more epochs (`training.epochs=5`), or leave stragglers out of the rounds "
+            "(`training.stragglers.drop`)",
         )
     if stragglers is not None and stragglers.drop and stragglers.fraction == 1:
         raise SettingsConflictError(
-            "all users are stragglers and left out of the rounds", hint="use a fraction below 1 (--stragglers 0.5)"
+            "all users are stragglers and left out of the rounds",
+            hint="use a fraction below 1 (`training.stragglers.fraction=0.5`)",
         )
 
 
@@ -157,12 +160,15 @@ def _check_normalisation(training: TrainingSpec) -> None:
     """Check that FedNova can tell how many plain steps a number of steps with a proximal term is worth."""
     if training.momentum:
         raise SettingsConflictError(
-            "--strategy fednova normalises updates for --momentum or --proximal, but not for both", hint="omit one"
+            "`strategy=fednova` normalises updates for `training.momentum` or `training.proximal`, but not for both",
+            hint="omit one",
         )
     if training.learning_rate * training.proximal >= 1:
         raise SettingsConflictError(
-            "--strategy fednova needs a --proximal below 1 / learning rate, because stronger ones make steps overshoot",
-            hint=f"use a --proximal below {1 / training.learning_rate:g}, or a smaller --learning-rate",
+            "`strategy=fednova` needs a `training.proximal` below 1 / learning rate, because stronger ones "
+            "make steps overshoot",
+            hint=f"use a `training.proximal` below {1 / training.learning_rate:g}, or a smaller "
+            "`training.learning_rate`",
         )
 
 
@@ -170,18 +176,19 @@ def _check_asynchronous(config: RunConfig, spec: AsynchronousSpec) -> None:
     if spec.buffer is None and spec.period_s is None:
         raise SettingsConflictError(
             "an asynchronous run needs to know when to make a new model",
-            hint="set a number of updates (--buffer), a time (--period) or both",
+            hint="set a number of updates (`asynchronous.buffer`), a time (`asynchronous.period_s`) or both",
         )
     if config.quorum.fraction < 1 or config.quorum.grace_s:
         raise SettingsConflictError(
             "the rounds of an asynchronous run have no quorum and no time for stragglers",
-            hint="omit --quorum and --grace; --buffer is the number of updates that closes a round",
+            hint="omit `quorum.fraction` and `quorum.grace_s`; `asynchronous.buffer` is the number of "
+            "updates that closes a round",
         )
     busy = config.selected_users
     if spec.buffer is not None and spec.buffer > busy:
         raise SettingsConflictError(
             f"a buffer of {number_of(spec.buffer, 'updates')} never fills: {number_of(busy, 'users')} train at a time",
-            hint="use a smaller --buffer, more --users or a larger --fraction",
+            hint="use a smaller `asynchronous.buffer`, more `users` or a larger `fraction`",
         )
 
 
@@ -204,14 +211,14 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
     if training.augmentations and "augmentations" in training.model_fields_set:
         raise SettingsConflictError(
             "only misclassified images get augmented copies",
-            hint="omit the augmentations, or train on misclassified images (--train-on misclassified)",
+            hint="omit the augmentations, or train on misclassified images (`training.train_on=misclassified`)",
         )
     return config.model_copy(update={"training": training.model_copy(update=steps._asdict())})
 
 
 def is_defended(config: RunConfig) -> bool:
     """Return whether a run limits the influence of one client, with a norm or with a built-in strategy."""
-    if config.max_update_norm or config.protection:
+    if config.max_update_norm or config.clip_norm:
         return True
     strategy = built_in().get(config.strategy)
     return bool(strategy and (issubclass(strategy, StoringStrategy) or (strategy.CLIPS and config.clip_to_median)))
@@ -244,13 +251,15 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
         found = "a proximal term" if optimizer.kind == "sgd" else f"the optimizer {optimizer.kind}"
         raise SettingsConflictError(
             f"the run's methods need a model with plain SGD, and {manifest.name} was built with {found}",
-            hint="build one: fedbus artifacts build --data DATASET --optimizer sgd -o DIR. Then pass --artifacts DIR",
+            hint="build one: fedbus artifacts build --data DATASET --optimizer sgd -o DIR. Then pass "
+            "`sources.artifacts=DIR`",
         )
     if config.strategy == Whitened.NAME:
         _check_head(Whitened.model_validate(config.strategy_settings), manifest)
     if training.corrections == "fast" and VIT_PREFIX not in manifest.files:
         raise SettingsConflictError(
-            f"--corrections fast needs a ViT whose frozen layers are int8, and {manifest.name} is another model",
+            f"`training.corrections=fast` needs a ViT whose frozen layers are int8, and {manifest.name} is "
+            "another model",
             hint="leave it out, or build one: fedbus artifacts build --model NAME --train head --backbone-dtype int8",
         )
     if not training.personal:
@@ -262,7 +271,7 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
         shown = ", ".join(names[-_SHOWN_NAMES:]) + (" and others" if len(names) > _SHOWN_NAMES else "")
         problem = f"no trained parameter has a name that begins with {unknown[0]!r}" if unknown else "all are personal"
         raise SettingsConflictError(
-            f"--personal selects some of the trained parameters, but {problem}",
+            f"`training.personal` selects some of the trained parameters, but {problem}",
             hint=f"pass the beginning of some of these names: {shown}",
         )
 
@@ -275,10 +284,10 @@ def _check_head(strategy: Whitened, manifest: ArtifactManifest) -> None:
     if strategy.model_copy(update={"classes": classes}).fits(shapes):
         raise SettingsConflictError(
             f"the strategy {strategy.NAME} is set to {strategy.classes} classes, and {manifest.name} has {classes}",
-            hint=f"pass --strategy-set classes={classes}",
+            hint=f"pass classes={classes} in `strategy_settings`",
         )
     raise SettingsConflictError(
         f"the strategy {strategy.NAME} needs a model that trains only a linear head, with no more inputs than "
         f"classes and at most {MAX_FEATURES}; {manifest.name} is no such model",
-        hint="use --strategy anchored, which also forgets less than fedavg",
+        hint="use `strategy=anchored`, which also forgets less than fedavg",
     )

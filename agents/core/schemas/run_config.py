@@ -61,6 +61,7 @@ class LabellingSpec(Frozen):
         "Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier on the "
         "labeller's machine), recorded (a file) or openai (a vision model behind an API).",
         option="--labeller",
+        is_main=True,
         always_stored=True,
     )
     model: str = setting(
@@ -302,6 +303,7 @@ class QuorumSpec(Frozen):
         le=1,
         option="--quorum",
         first_screen=6,
+        is_main=True,
         always_stored=True,
     )
     grace_s: float = setting(
@@ -380,6 +382,7 @@ class RunConfig(Frozen):
         "Random seed. The same seed gives the same model, unless a quorum closes rounds early.",
         ge=0,
         lt=2**32,
+        is_main=True,
         always_stored=True,
     )
     rounds: int = setting(
@@ -388,6 +391,7 @@ class RunConfig(Frozen):
         ge=1,
         le=10_000,
         first_screen=4,
+        is_main=True,
         always_stored=True,
     )
     users: int = setting(
@@ -396,6 +400,7 @@ class RunConfig(Frozen):
         ge=1,
         le=MAX_SIMULATED_USERS,
         first_screen=1,
+        is_main=True,
         always_stored=True,
     )
     images_per_user: int = setting(
@@ -407,6 +412,7 @@ class RunConfig(Frozen):
         option="--examples",
         old_option="--images",
         first_screen=2,
+        is_main=True,
         always_stored=True,
     )
     fraction: float = setting(1.0, "Fraction of the users that each round selects.", gt=0, le=1, always_stored=True)
@@ -429,6 +435,7 @@ class RunConfig(Frozen):
         max_length=128,
         group="Aggregation",
         first_screen=5,
+        is_main=True,
         always_stored=True,
     )
     strategy_settings: dict[str, bool | int | float | str] = setting(

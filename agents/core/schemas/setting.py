@@ -48,6 +48,7 @@ class Declaration:
         metavar: the form of the option's value in the help.
         label: the label in the form. Default: the name with spaces.
         first_screen: position among the main fields of the form, from 1. Others are advanced settings.
+        is_main: whether ``--help`` describes the option. ``--help-all`` describes all.
         spellings: values as users write them, and the value that the field has for each.
         labellers: the only sources of labels with which the setting has an effect.
         why_no_option: the reason why only run files and Python have the setting.
@@ -63,6 +64,7 @@ class Declaration:
     metavar: str = ""
     label: str = ""
     first_screen: int = 0
+    is_main: bool = False
     spellings: Mapping[Any, Any] = field(default_factory=dict)
     labellers: tuple[str, ...] = ()
     why_no_option: str = ""

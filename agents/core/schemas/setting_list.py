@@ -36,11 +36,25 @@ class SourcesSpec(Frozen):
         why_no_form=_NO_PATHS,
     )
     data: Path | None = setting(
-        None, "Dataset folder with the users' examples.", default_text="the bundled sample", why_no_form=_NO_PATHS
+        None,
+        "Photos, a table or texts, of which a fifth is held out; or a folder that fedbus data prepare wrote.",
+        default_text="the bundled sample",
+        why_no_form=_NO_PATHS,
+        is_main=True,
+    )
+    model: str | None = setting(
+        None,
+        "Pretrained image classifier to train on photos: a name on the Hugging Face hub, such as "
+        "google/vit-base-patch16-224, or a folder written by save_pretrained. It is built once, and kept. A head with "
+        "the classes of ImageNet gets the demo's strategy, encoding and corrections.",
+        min_length=1,
+        metavar="NAME",
+        why_no_form="the dashboard asks for it with the upload",
+        is_main=True,
     )
     held_out: Path | None = setting(
         None,
-        "Dataset folder for evaluation.",
+        "Data for evaluation: a prepared dataset, or files like those of the users.",
         default_text="the folder held_out next to that of the data",
         why_no_form=_NO_PATHS,
     )

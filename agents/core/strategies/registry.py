@@ -29,8 +29,12 @@ _SOURCES: dict[str, bytes] = {}
 """The source of each user-defined module as it was imported last, to notice that its file has changed."""
 _GIVEN_CLASSES: dict[str, type[AnyStrategy]] = {}
 """The classes that this program has passed to ``name_of``, by name. Nothing has to be imported for them."""
-_CLIENT_METHODS = {"fedprox": "--proximal 0.1", "fedper": "--personal NAME", "ditto": "--ditto 0.1"}
-"""Methods that other frameworks list as strategies, with their options."""
+_CLIENT_METHODS = {
+    "fedprox": "`training.proximal=0.1`",
+    "fedper": "`training.personal=NAME`",
+    "ditto": "`training.ditto=0.1`",
+}
+"""Methods that other frameworks list as strategies, with their settings."""
 _CLASS_PATH = re.compile(r"([A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*):([A-Za-z_]\w*)", re.ASCII)
 
 

@@ -20,7 +20,6 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import all_settings, tables_merged
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_checks import check_form
-from fedbus.agents.runtime.run_control.run_file import RunFile, config_names, read_toml, run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
@@ -48,7 +47,7 @@ class UserExamples(NamedTuple):
 
     def __str__(self) -> str:
         each = f"up to {self.examples}" if self.partition == BY_USER else f"{self.examples}"
-        options = f"--users {self.users} --examples {self.examples} --partition {self.partition}"
+        options = f"`users={self.users}` `examples_per_user={self.examples}` `sources.partition={self.partition}`"
         return f"{number_of(self.users, 'users')} with {each} examples each ({options})"
 
     def by_path(self) -> dict[str, Any]:
@@ -112,7 +111,7 @@ def artifacts_for(data: Path, *, report: Callable[[str], None], stage: Callable[
             return folder
         if SUGGESTED not in manifest.base:
             raise ExportError(
-                f"{folder} has a model that does not fit {data}", hint="pass --artifacts, or remove that folder"
+                f"{folder} has a model that does not fit {data}", hint="pass `sources.artifacts`, or remove that folder"
             )
     report(
         f"{data} does not fit the default model. Building a suggested one, the same as: {build_command(data, folder)}"
@@ -133,77 +132,7 @@ def _earlier(folder: Path) -> ArtifactManifest:
     try:
         return load_manifest(folder, verify=False)
     except ManifestError as error:
-        raise ExportError(error.message, hint="pass --artifacts, or remove that folder") from None
-
-
-class DataModels:
-    """Chooses a model for each dataset once, as ``--data`` does without ``--artifacts``.
-
-    Args:
-        report: called with lines about the choice, also before a model is built.
-    """
-
-    def __init__(self, report: Callable[[str], object] = lambda _: None) -> None:
-        self._report = report
-        self._artifacts: dict[Path, Path] = {}
-        self._said: set[str] = set()
-
-    def complete(self, settings: Mapping[str, Any], folder: Path) -> Mapping[str, Any]:
-        """Return the settings of a run with a model that fits its data.
-
-        Missing numbers of users and examples are chosen too, unless the defaults of run files work.
-
-        Args:
-            folder: start of relative paths.
-
-        Raises:
-            FedbusError: the dataset is damaged, or no model can be built for it.
-        """
-        sources = settings.get("sources")
-        if not isinstance(sources, Mapping) or "artifacts" in sources:
-            return settings
-        named = sources.get("data")
-        data = folder / named if isinstance(named, str | Path) else None
-        if data is None or not (data / MANIFEST_NAME).is_file():
-            return settings
-        check_before_data(settings)
-        if data not in self._artifacts:
-            self._artifacts[data] = artifacts_for(data, report=self._say)
-        artifacts, dataset = self._artifacts[data], manifest_in(data)
-        # Paths in the settings start at the folder, unless they are absolute.
-        chosen = {**settings, "sources": {**sources, "artifacts": artifacts.absolute()}}
-        users, examples = (_number(settings.get(name)) for name in ("users", "images_per_user"))
-        needed = (users or DEFAULT_USERS) * (examples or DEFAULT_EXAMPLES)
-        if artifacts == DEFAULT_ARTIFACTS and needed <= len(dataset.images):
-            return chosen
-        fitting = partition_for(dataset, users=users, examples=examples, partition=sources.get("partition"))
-        missing = {
-            f"users = {fitting.users}": users,
-            f"examples_per_user = {fitting.examples}": examples,
-            f'sources.partition = "{fitting.partition}"': sources.get("partition"),
-        }
-        if texts := [text for text, given in missing.items() if given is None]:
-            self._say(f"{data} has {number_of(len(dataset.images), 'examples')}. Chosen: {', '.join(texts)}")
-        chosen["sources"]["partition"] = fitting.partition
-        return {"users": fitting.users, "images_per_user": fitting.examples, **chosen}
-
-    def _say(self, line: str) -> None:
-        if line not in self._said:
-            self._said.add(line)
-            self._report(line)
-
-
-def read_run_with_model(path: Path, report: Callable[[str], object] = lambda _: None) -> RunFile:
-    """Read a run file, and choose a model if it names only a dataset.
-
-    Args:
-        report: called with lines about the choice, also before a model is built.
-
-    Raises:
-        FedbusError: the same as for ``read_toml``, ``run_of`` and ``DataModels.complete``.
-    """
-    settings = DataModels(report).complete(config_names(read_toml(path)), path.parent)
-    return run_of(settings, path.parent, str(path))
+        raise ExportError(error.message, hint="pass `sources.artifacts`, or remove that folder") from None
 
 
 def check_before_data(settings: Mapping[str, Any]) -> None:
@@ -214,11 +143,10 @@ def check_before_data(settings: Mapping[str, Any]) -> None:
     Raises:
         ProtectionConflictError: a setting needs single updates.
     """
-    if settings.get("protection"):
-        own = {name: value for name, value in settings.items() if name not in ("sources", "users", "quorum", "devices")}
-        needed = {"training": {"augmentation": default_augmentation().model_dump()}}
-        with suppress(ValidationError):
-            check_protection(RunConfig.model_validate(tables_merged(needed, own)), knows_users=False)
+    own = {name: value for name, value in settings.items() if name not in ("sources", "users", "quorum", "devices")}
+    needed = {"training": {"augmentation": default_augmentation().model_dump()}}
+    with suppress(ValidationError):
+        check_protection(RunConfig.model_validate(tables_merged(needed, own)), knows_users=False)
 
 
 def check_model(config: RunConfig, sources: RunSources) -> None:
@@ -249,13 +177,3 @@ def manifest_in(folder: Path) -> DatasetManifest:
 @lru_cache(maxsize=16)
 def _manifest(path: Path, changed_ns: int, size: int) -> DatasetManifest:
     return read_manifest(path)
-
-
-def with_setting_names(text: str) -> str:
-    """Return a message in which numbers of users and examples are named as in files, and not as options."""
-    return text.replace("--examples ", "examples_per_user = ").replace("--users ", "users = ")
-
-
-def _number(value: Any) -> int | None:
-    """Return a positive whole number. Other values are refused later, with the other settings."""
-    return value if type(value) is int and value > 0 else None

@@ -46,9 +46,7 @@ def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
                 f"(users = {config.users - users} in files and programs) trains only at the sites."
             )
         if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
-            lines.append(
-                "The models are evaluated on the bundled sample; --held-out (sources.held_out) names your own."
-            )
+            lines.append("The models are evaluated on the bundled sample; `sources.held_out` names your own.")
         return [*(DataNotice(line, True) for line in lines if line), *_label_and_site_notices(config, bool(sites))]
     return []
 
@@ -74,7 +72,7 @@ def _skipped_in(sources: RunSources) -> str:
 def _label_and_site_notices(config: RunConfig, has_sites: bool) -> list[Notice]:
     notices: list[Notice] = [DataNotice(SEEN_BY_SITES, True)] if has_sites else []
     if config.labelling.provider == "truth" and (rate := config.labelling.error_rate):
-        text = f"The run replaces {100 * rate:.3g}% of the labels by wrong ones; --label-noise 0 (labelling.error_rate)"
+        text = f"The run replaces {100 * rate:.3g}% of the labels by wrong ones; `labelling.error_rate=0`"
         notices.append(DataNotice(f"{text} keeps them.", True))
     return notices
 
@@ -92,16 +90,15 @@ def unused_in(folder: Path, chosen: UserExamples, seed: int) -> str:
 def _unused_in(folder: Path, changed_ns: int, chosen: UserExamples, seed: int) -> str:
     dataset = Dataset(folder, manifest_in(folder))
     owned = partition(dataset, *chosen, seed=seed) if chosen.users else []
-    return describe_unused(dataset, owned, chosen, "The run", key=" (examples_per_user)")
+    return describe_unused(dataset, owned, chosen, "The run")
 
 
-def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, subject: str, *, key: str = "") -> str:
+def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, subject: str) -> str:
     """Return a sentence on the examples and classes that no user gets, or an empty text if all are used.
 
     Args:
         owned: the result of the partition ``chosen``.
         subject: the beginning of the sentence.
-        key: follows ``--examples``, for readers who do not use options.
     """
     manifest, used = dataset.manifest, {index for indices in owned for index in indices}
     if len(used) == len(dataset):
@@ -116,7 +113,7 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, su
         # Other schemes with owners do not fill their users, so an average cannot be recommended.
         most = 0 if chosen.partition.startswith("by-") or not used else len(dataset) // chosen.users
         more = chosen._replace(examples=min(most, MAX_IMAGES_PER_USER))
-    options = [f"--users {more.users}"] if more.users > chosen.users else []
-    options += [f"--examples {more.examples}{key}"] if more.examples > chosen.examples else []
-    remedy = f"set {' and '.join(options)}" if options else f"change --users and --examples{key}"
+    options = [f"`users={more.users}`"] if more.users > chosen.users else []
+    options += [f"`examples_per_user={more.examples}`"] if more.examples > chosen.examples else []
+    remedy = f"set {' and '.join(options)}" if options else "change `users` and `examples_per_user`"
     return f"{text}; to use more, {remedy}."

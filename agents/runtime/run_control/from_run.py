@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.rounds.protected_settings import with_same_noise
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
@@ -112,9 +112,9 @@ async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config
 
 def _check_changes(started: RunStarted, changes: Settings, *, has_data: bool) -> None:
     run = started.run
-    if "artifacts" in changes.get("sources", {}):
+    for name in sorted(changes.get("sources", {}).keys() & {"artifacts", "model"}):
         raise RunFileError(
-            f"a run that starts from a model of {run} uses the artifacts of {run}", hint="leave --artifacts out"
+            f"a run that starts from a model of {run} uses the artifacts of {run}", hint=f"leave `sources.{name}` out"
         )
     for name in ("kind", "objects"):
         if name in changes:
@@ -125,7 +125,7 @@ def _check_changes(started: RunStarted, changes: Settings, *, has_data: bool) ->
     if changed:
         raise RunFileError(
             f"{changed[0]} cannot be changed, because the new run uses the partition of {run}",
-            hint="pass --data DATASET to create a new partition",
+            hint="pass `sources.data=DATASET` to create a new partition",
         )
 
 
@@ -186,10 +186,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
     if "rounds" not in changes:
         if number >= config.rounds:
             raise RunFileError(f"{started.run} has no round after {number}", hint="say how many to add: --set rounds=5")
-        if config.protection is not None and number and _keeps_noise(changes):
-            # The remaining rounds would otherwise spend a whole budget. The original run has passed with this noise.
-            kept = config.protection.model_copy(update={"noise": terms_of(config).noise, "force": True})
-            config = config.model_copy(update={"protection": kept})
+        config = with_same_noise(config, changes) if number else config
         config = config.model_copy(update={"rounds": config.rounds - number})
     earlier = started.forked_from
     origin = ForkedFrom(
@@ -202,12 +199,6 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
     has_states = config.keeps_user_state and _meaning_of_state(config) == _meaning_of_state(started.config)
     states = await _user_states(bus, started, number) if has_states else {}
     return Fork(replace(successor, file=file, warning=""), states)
-
-
-def _keeps_noise(changes: Settings) -> bool:
-    """Return whether the changes of a protected run's fork leave its budget and its noise alone."""
-    protection = changes.get("protection", {})
-    return isinstance(protection, Mapping) and protection.keys() <= {"helpers", "helper_wait_s", "force"}
 
 
 async def stored_sources(objects: Objects, fork: Fork) -> RunObjects:

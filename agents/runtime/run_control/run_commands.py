@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.run_lookup import end_of, events_so_far, find_run, first_event
-from fedbus.agents.runtime.run_control.run_setup import AnySources, start_run
+from fedbus.agents.runtime.run_control.run_setup import AnySources, StoredSources, start_run
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
@@ -65,14 +65,16 @@ async def begin_run(
     bus: EventBus,
     run: str,
     config: RunConfig,
-    sources: AnySources,
+    sources: AnySources | StoredSources,
     *,
+    first_round: bool = False,
     awaits_labeller: bool = True,
     simulated: Simulated | None = None,
 ) -> RunStarted:
     """Store a run's data and model on the bus if they are not there yet, and publish the run's start.
 
     Args:
+        first_round: start round 1 too.
         awaits_labeller: wait up to ``REFUSAL_S`` seconds for the labeller's first labels or its refusal. Set it to
             false if the caller labels the run itself.
         simulated: how the run is simulated, if it is.
@@ -91,6 +93,8 @@ async def begin_run(
         raise
     if awaits_labeller and config.labelling.provider != "truth":
         await _check_refusal(bus, run)
+    if first_round:
+        await bus.publish(RoundStarted(run=run, round=1))
     return started
 
 

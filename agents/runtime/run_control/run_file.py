@@ -16,6 +16,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import augmentation_for, default_augmentation
+from fedbus.agents.core.rounds.protected_settings import with_changed_protection
 from fedbus.agents.core.rounds.settings import check_settings, with_defaults
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, noun_for_examples
@@ -72,6 +73,13 @@ class RunFile:
     note: str = field(default="", compare=False)
     earlier: RunConfig | None = field(default=None, compare=False)
 
+    @property
+    def files(self) -> RunSources:
+        """The folders of data and model. Raises RunFileError if the run names stored objects instead."""
+        if not isinstance(self.sources, RunSources):
+            raise RunFileError("an experiment needs files with data and model", hint="replace [objects] by [sources]")
+        return self.sources
+
 
 def read_toml(path: Path) -> dict[str, Any]:
     """Return the content of a TOML file.
@@ -103,7 +111,7 @@ def run_of(content: Settings, folder: Path, where: str = "settings") -> RunFile:
     try:
         content = config_names(content)
         objects = content.pop("objects", None)
-        sources = _sources(content.pop("sources", {}), folder)
+        sources = sources_in(content.pop("sources", {}), folder)
         training = content["training"] = dict(content.get("training", {}))
         note = ""
         if objects is None and not ("kind" in content and "learning_rate" in training):
@@ -128,14 +136,16 @@ def run_of(content: Settings, folder: Path, where: str = "settings") -> RunFile:
         ) from None
 
 
-def run_of_choices(choices: Settings, folder: Path = Path(), *, earlier: RunConfig | None = None) -> RunFile:
+def run_of_choices(
+    choices: Settings, folder: Path = Path(), where: str = "settings", *, earlier: RunConfig | None = None
+) -> RunFile:
     """Return the run for the settings that a user has chosen with options or in a form, after all checks.
 
     Its config lists all settings of the strategy, including the defaults.
 
     Args:
         choices: settings with the names of ``RunConfig``.
-        folder: start of relative paths.
+        folder, where: see ``run_of``.
         earlier: the config of a run whose settings apply unless they are chosen.
 
     Raises:
@@ -143,7 +153,7 @@ def run_of_choices(choices: Settings, folder: Path = Path(), *, earlier: RunConf
     """
     if choices.get("labelling", {}).get("provider") not in (None, "truth"):
         choices = tables_merged(choices, {"labelling": {"error_rate": 0.0}})
-    file = run_of(choices if earlier is None else merge_settings(earlier, choices), folder)
+    file = run_of(choices if earlier is None else merge_settings(earlier, choices), folder, where)
     strategy_settings = create_strategy(file.config.strategy, file.config.strategy_settings).model_dump()
     config = file.config.model_copy(update={"strategy_settings": strategy_settings})
     check_settings(config)
@@ -168,15 +178,7 @@ def merge_settings(earlier: RunConfig, changes: Settings) -> dict[str, Any]:
     if changes.get("labelling", {}).get("provider") not in (None, "model") and earlier.labelling.provider == "model":
         # Other providers do not have this model.
         labelling.pop("model")
-    if earlier.protection is not None and (protection := changes.get("protection")):
-        protection = {"enabled": True} if protection is True else protection
-        changes = {**changes, "protection": protection}
-        if isinstance(protection, Mapping) and protection.get("enabled") is False:
-            del content["protection"]
-        elif isinstance(protection, Mapping) and protection.get("epsilon") not in (None, earlier.protection.epsilon):
-            # Another budget determines the noise.
-            content["protection"].pop("noise", None)
-    return _without_none(tables_merged(content, changes))
+    return _without_none(with_changed_protection(content, changes))
 
 
 def _without_none(table: Settings) -> dict[str, Any]:
@@ -247,7 +249,8 @@ def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = N
     return "\n".join(_lines(content)) + "\n"
 
 
-def _sources(content: Settings, folder: Path) -> RunSources:
+def sources_in(content: Settings, folder: Path) -> RunSources:
+    """Return the folders of the table ``sources``. Relative paths start at ``folder``."""
     spec = SourcesSpec.model_validate(content)
     artifacts = artifacts_folder(spec.artifacts or RunSources.artifacts, folder)
     data = folder / (spec.data or RunSources.users)
@@ -332,5 +335,5 @@ def _describe_defaults(manifest: ArtifactManifest, defaults: Settings) -> str:
     else:
         reason = "the model may not know these classes yet"
     training = " ".join(settings[name] for name in chosen)
-    options = ", ".join(all_settings()[f"training.{name}"].option for name in chosen)
+    options = ", ".join(f"`{all_settings()[f'training.{name}'].key}`" for name in chosen)
     return f"{reason}, so clients train {training} ({options})"

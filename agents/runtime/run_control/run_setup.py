@@ -121,7 +121,7 @@ class StoredSources:
 
 
 async def start_run(
-    bus: EventBus, run: str, config: RunConfig, sources: AnySources, simulated: Simulated | None = None
+    bus: EventBus, run: str, config: RunConfig, sources: AnySources | StoredSources, simulated: Simulated | None = None
 ) -> RunStarted:
     """Store those of a run's artifacts and data that are not in the object store yet, and publish its start.
 
@@ -133,7 +133,9 @@ async def start_run(
             another run of this name exists.
     """
     check_settings(config)
-    if isinstance(sources, RunObjects):
+    if isinstance(sources, StoredSources):
+        stored = sources
+    elif isinstance(sources, RunObjects):
         stored = await _find_objects(bus, config, sources)
     elif isinstance(sources, DataForModel):
         stored = await _put_data_for_model(bus, config, sources)
@@ -238,12 +240,12 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
     if sources.held_out is None and not evaluated_on.exists():
         raise DataMismatchError(
             f"no held-out dataset found next to {sources.users}",
-            hint="pass --held-out, or prepare both together: fedbus data prepare SOURCE -o DIR --held-out 0.1",
+            hint="pass `sources.held_out`, or prepare both together: fedbus data prepare SOURCE -o DIR --held-out 0.1",
         )
     if sources.held_out is None and sources.users.resolve() == evaluated_on.resolve():
         raise DataMismatchError(
             f"{sources.users} has the held-out examples, so a run would be evaluated on what it is trained on",
-            hint=f"train on {sources.users.parent / USERS}, or name another dataset with --held-out",
+            hint=f"train on {sources.users.parent / USERS}, or name another dataset with `sources.held_out`",
         )
     held_out = load_dataset(evaluated_on)
     check_fit(manifest, users, sources.users)

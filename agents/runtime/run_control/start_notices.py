@@ -27,9 +27,9 @@ async def start_notices(
 
     Raises:
         ProtectionConflictError, NoiseTooStrongError: the start would be refused.
-        FedbusError: the artifacts are missing or damaged.
     """
-    config, sources, parameters = file.config, file.sources, 0
+    config, sources = file.config, file.sources
+    manifest = await _manifest_of(sources, objects)
     if isinstance(sources, RunObjects):
         if objects is None or (facts := await _stored_facts(objects, sources)) is None:
             return []
@@ -38,12 +38,9 @@ async def start_notices(
     else:
         files = sources.data if isinstance(sources, DataForModel) else sources
         has_sites, notices = bool(files.sites), data_notices(config, files)
-        if isinstance(sources, DataForModel):
-            parameters = sources.base_model.size // 4
-        elif config.protection is not None:
-            parameters = load_manifest(files.artifacts, verify=False).trainable_count
+        parameters = manifest.trainable_count if manifest else 0
     check_protected_start(config, parameters, has_sites=has_sites, max_upload=max_upload)
-    if manifest := await _manifest_of(sources, objects):
+    if manifest:
         notices += [DataNotice(text, True) for text in statistics_warnings(config, manifest)]
     return notices + protection_notices(config, parameters, is_simulated=is_simulated, earlier=file.earlier)
 

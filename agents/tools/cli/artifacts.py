@@ -16,7 +16,6 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.agents.tools.cli.command_groups import AliasCommand
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.artifacts.errors import ExportError
@@ -73,7 +72,7 @@ def _with_build_options(command: Callable[..., None]) -> Callable[..., None]:
     return command
 
 
-@app.command(cls=AliasCommand)
+@app.command()
 @_with_build_options
 def build(
     directory: Annotated[Path, typer.Option("--out", "-o", help="Folder for the artifacts.")],

@@ -1,4 +1,4 @@
-"""Import a command's module only when the command is called or listed, and accept aliases of commands and options.
+"""The classes of commands and their groups: they import a module only when it is needed, and accept aliases.
 
 Aliases are other spellings, such as those of earlier versions. Help texts do not show them.
 """
@@ -8,12 +8,17 @@ from __future__ import annotations
 import copy
 from collections import UserDict
 from collections.abc import Mapping
+from contextvars import ContextVar
 from importlib import import_module
-from typing import Any
+from typing import Annotated, Any
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command, get_group
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.cli.help_screens import first_sentence, option_row, print_command_help, print_help
+from fedbus.bus.errors import FedbusError
 
 COMMAND_ALIASES = {"page": "dashboard", "import": "import-json"}
 """Commands by their alias."""
@@ -25,18 +30,84 @@ OPTION_ALIASES = {
     "--speaker": "--user-pattern",
 }
 """Options by their alias, in every ``AliasCommand`` that has the option. Settings of a run declare their own."""
+_available_options: ContextVar[frozenset[str]] = ContextVar("available_options", default=frozenset())
+
+
+def spelled(text: str) -> str:
+    """Return a message with the running command's options in place of the keys of their settings."""
+    if "`" not in text:
+        return text
+    # Imported here, because it loads pydantic, which some commands do not need.
+    from fedbus.agents.core.schemas.spelling import as_options
+
+    return as_options(text, _available_options.get())
+
+
+def _help_all_option() -> Any:
+    def show(ctx: Any, _: Any, is_wanted: bool) -> None:
+        if is_wanted and not ctx.resilient_parsing:
+            ctx.command.format_help(ctx, None, everything=True)
+            raise typer.Exit
+
+    def declaration(help_all: Annotated[bool, typer.Option("--help-all", hidden=True, is_eager=True)] = False) -> None:
+        """Declare the option in the only way that all versions of typer have."""
+
+    app = typer.Typer(add_completion=False)
+    app.command()(declaration)
+    (option,) = get_command(app).params
+    option.callback, option.expose_value = show, False
+    return option
+
+
+_HELP_ALL = _help_all_option()
 
 
 class AliasGroup(TyperGroup):
     """A group that finds its commands by their aliases too."""
 
+    def get_params(self, ctx: Any) -> list[Any]:
+        """Add ``--help-all``."""
+        return [*super().get_params(ctx), _HELP_ALL]
+
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         """Return the command of this name or alias, or ``None``."""
         return super().get_command(ctx, COMMAND_ALIASES.get(cmd_name, cmd_name))
 
+    def format_help(self, ctx: Any, formatter: Any, *, everything: bool = False) -> None:
+        """Print each command with its first sentence, below its heading."""
+        sections: dict[str, list[tuple[str, str]]] = {}
+        for name in self.list_commands(ctx):
+            if not (command := self.get_command(ctx, name)).hidden:
+                heading = command.rich_help_panel if isinstance(command.rich_help_panel, str) else "Commands"
+                sections.setdefault(heading, []).append((name, first_sentence(command.help or "")))
+        options = {"Options": [option_row(each, ctx) for each in self.params]} if self.params else {}
+        print_help(self, ctx, sections | options)
+
 
 class AliasCommand(TyperCommand):
     """A command that accepts the aliases of its options too."""
+
+    def get_params(self, ctx: Any) -> list[Any]:
+        """Add ``--help-all``."""
+        return [*super().get_params(ctx), _HELP_ALL]
+
+    def format_help(self, ctx: Any, formatter: Any, *, everything: bool = False) -> None:
+        """Print the help."""
+        print_command_help(self, ctx, getattr(self.callback, "main_options", ()), everything=everything)
+
+    def invoke(self, ctx: Any) -> Any:
+        """Run the command. Its messages name settings by its options, unless a run file has them."""
+        options = () if ctx.params.get("config_file") else self.params
+        token = _available_options.set(frozenset(name for option in options for name in option.opts))
+        try:
+            return super().invoke(ctx)
+        except WrongUsageError as error:
+            raise typer.BadParameter(spelled(error.message), ctx) from None
+        except FedbusError as error:
+            error.args, error.hint = (spelled(error.message), *error.args[1:]), spelled(error.hint)
+            raise
+        finally:
+            _available_options.reset(token)
 
     def make_parser(self, ctx: Any) -> Any:
         """Return the parser of the command line."""
@@ -70,7 +141,7 @@ def _import_command(name: str, path: str) -> Any:
     module, attribute = path.split(":")
     target = getattr(import_module(module), attribute)
     if isinstance(target, typer.Typer):
-        command: Any = get_group(target)
+        command: Any = get_group(_with_own_classes(target))
         command.name = name
         return command
     app = typer.Typer(add_completion=False)
@@ -78,11 +149,25 @@ def _import_command(name: str, path: str) -> Any:
     return get_command(app)
 
 
-def lazy(paths: Mapping[str, Mapping[str, str]]) -> type[TyperGroup]:
+def _with_own_classes(app: typer.Typer) -> typer.Typer:
+    if not isinstance(app.info.cls, type):
+        app.info.cls = AliasGroup
+    for command in app.registered_commands:
+        command.cls = AliasCommand
+    for group in app.registered_groups:
+        assert group.typer_instance is not None
+        _with_own_classes(group.typer_instance)
+    return app
+
+
+def lazy(
+    paths: Mapping[str, Mapping[str, str]], overview: Mapping[str, Mapping[str, str]] | None = None
+) -> type[AliasGroup]:
     """Return the class of a command group.
 
     Args:
         paths: for each heading in the help, the commands by name with their import paths, ``module:attribute``.
+        overview: the rows of ``--help`` by heading, which then imports no command.
     """
 
     class Group(AliasGroup):
@@ -91,5 +176,12 @@ def lazy(paths: Mapping[str, Mapping[str, str]]) -> type[TyperGroup]:
 
         def list_commands(self, ctx: Any) -> list[str]:
             return list(self.commands)
+
+        def format_help(self, ctx: Any, formatter: Any, *, everything: bool = False) -> None:
+            if everything or overview is None:
+                super().format_help(ctx, formatter)
+            else:
+                last_line = f"{ctx.command_path} COMMAND --help explains a command. --help-all describes all of them."
+                print_help(self, ctx, {heading: rows.items() for heading, rows in overview.items()}, last_line)
 
     return Group

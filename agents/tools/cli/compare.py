@@ -14,8 +14,8 @@ from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import given_settings, with_settings
-from fedbus.agents.tools.cli.run_options import fit_to_data, with_counts
 from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
+from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.experiments.comparison import Comparison, plan_comparison
 from fedbus.agents.tools.experiments.measures import measures_of
 from fedbus.agents.tools.experiments.planned_run import Speed
@@ -23,6 +23,11 @@ from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.shown import further_measures
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.agents.tools.starting.request import (
+    OPTIONS,
+    RunRequest,
+)
 
 METHOD = (
     'a strategy (fedavgm), central, changes ("proximal=0.1 epochs=2"), a run file, FILE.toml:ENTRY of a sweep, '
@@ -66,7 +71,8 @@ def compare(
     comparison with the seeds that have finished.
     """
     wanted = measures_of(metric)
-    given = {**with_counts(fit_to_data(given_settings(options))), **Speed(together, engine, device).given()}
+    shared = RunPreparer(TerminalListener()).fit_shared(RunRequest(given_settings(options), OPTIONS))
+    given = {**shared, **Speed(together, engine, device).given()}
     planned = plan_comparison(
         (first, second),
         given,
@@ -74,7 +80,7 @@ def compare(
         first_seed=first_seed,
         measures=wanted,
         central=central,
-        report=print_progress,
+        listener=TerminalListener(print_progress),
     )
     check_methods(out)
     for letter, side in (("A", planned.first), ("B", planned.second)):

@@ -12,7 +12,7 @@ from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, pri
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
-from fedbus.agents.tools.cli.run_options import ConfigFile, run_of_command
+from fedbus.agents.tools.cli.run_options import ConfigFile, prepare_in_terminal, request_of
 from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.simulate import Devices
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds, runs_of
@@ -53,7 +53,7 @@ def cross_validate(
     The folds have the users of --data and of its held-out part. Exit with 1 if a run failed.
     """
     wanted, speed = measures_of(metric), Speed(together, engine, device)
-    file = run_of_command(options, config_file)
+    file = prepare_in_terminal(request_of(options, config_file))
     check_methods(out)
     check_tables(out)
     with temporary_folder("folds") as folder:

@@ -15,7 +15,6 @@ from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data, prepare_sources, write_datasets
 from fedbus.agents.tools.cli import labels
-from fedbus.agents.tools.cli.command_groups import AliasCommand, AliasGroup
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import (
     SHOWN,
@@ -38,7 +37,7 @@ from fedbus.data.preparing.options import Option, Preparation, options_of
 from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
 
 _PICTURES = "pictures"
-app = typer.Typer(cls=AliasGroup, help="Prepare, inspect and convert datasets.", no_args_is_help=True)
+app = typer.Typer(help="Prepare, inspect and convert datasets.", no_args_is_help=True)
 app.add_typer(labels.app, name="labels")
 
 
@@ -51,6 +50,7 @@ def _with_options(*names: str) -> Callable[[Callable[..., None]], Callable[..., 
         # Typer reads the signature and the annotations.
         command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
         vars(command)["__signature__"] = inspect.Signature(parameters)
+        vars(command)["main_options"] = {"--out", "--label", "--user", "--column", "--without"}
         return command
 
     return decorate
@@ -77,7 +77,7 @@ def _parameter(option: Option) -> inspect.Parameter:
     return inspect.Parameter(option.field_name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
 
 
-@app.command(cls=AliasCommand)
+@app.command()
 @_with_options(*options_of(Preparation))
 def prepare(
     source: Annotated[
@@ -155,7 +155,7 @@ def sample(
     print_prepared(write_datasets(parts, out, name=data.name, licence=data.licence, notice=data.notice))
 
 
-@app.command("import-json", cls=AliasCommand)
+@app.command("import-json")
 @_with_options("out", "model", "licence")
 def import_json(
     folder: Annotated[Path, typer.Argument(help="Folder with train_base64images.json and, for labels, train.json.")],
@@ -229,7 +229,7 @@ def duplicates(
         print_line(f"{len(moved)} images moved" + (f", the first to {moved[0][1]}" if moved else ""))
 
 
-@app.command("partition", cls=AliasCommand)
+@app.command("partition")
 def partition_command(
     dataset: Annotated[Path, typer.Argument(help="Dataset folder.")],
     users: Annotated[int, typer.Option(min=1, help="Number of users to partition the examples across.")] = 100,

@@ -7,9 +7,6 @@ folder keeps the broker's data, and the same command continues the run.
 from __future__ import annotations
 
 import asyncio
-import re
-from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -17,8 +14,7 @@ import typer
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
-from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
-from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.labeller.providers import check_provider
@@ -26,9 +22,8 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.data_defaults import check_before_data
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, all_pretrained, pretrained_artifacts
+from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
+from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -42,27 +37,26 @@ from fedbus.agents.tools.analysis.model_export import (
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.cli.console import console, errors, print_notice
-from fedbus.agents.tools.cli.data_messages import (
-    prepare_command,
-    print_line,
-    print_prepared,
-    print_summary,
-    progress_of_steps,
-)
-from fedbus.agents.tools.cli.demo_choices import ENCODING, with_demo_choices
 from fedbus.agents.tools.cli.demo_folder import DATA, STATE, demo_folder
 from fedbus.agents.tools.cli.demo_summary import short_summary, summarised_round
 from fedbus.agents.tools.cli.expected_time import expected_time
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
-from fedbus.agents.tools.cli.options import given_settings, with_settings
-from fedbus.agents.tools.cli.progress_bar import busy_with, stages
+from fedbus.agents.tools.cli.options import with_settings
+from fedbus.agents.tools.cli.progress_bar import busy_with
 from fedbus.agents.tools.cli.report import make_report, save_report
-from fedbus.agents.tools.cli.run_options import check_labeller, fit_to_data, print_notices, run_of_settings
+from fedbus.agents.tools.cli.run_options import check_labeller, print_defaults, print_notices, request_of
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.serve import given_clients
 from fedbus.agents.tools.cli.shared_options import Threads
 from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
+from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
+from fedbus.agents.tools.starting.preparer import RunPreparer, check_sources
+from fedbus.agents.tools.starting.raw_sources import is_raw
+from fedbus.agents.tools.starting.recommended import ENCODING
+from fedbus.agents.tools.starting.request import (
+    DEMO,
+)
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import running_system
@@ -73,12 +67,7 @@ from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
 from fedbus.bus.schemas.subjects import events_of_type
-from fedbus.data.class_names import labels_in
-from fedbus.data.dataset import HELD_OUT, JOURNAL_NAME, MANIFEST_NAME, USERS, load_dataset
 from fedbus.data.errors import PreparationError
-from fedbus.data.images.decoding import image_suffixes
-from fedbus.data.preparing.class_folders import folder_sources
-from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation
 from fedbus.data.wording import size_text
 
 NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
@@ -91,10 +80,6 @@ NEWEST = "newest"
 
 @with_settings(
     without=["sources.sites"],
-    data={
-        "help": "Photos, a table or texts, of which a fifth is held out for the evaluation; or a dataset folder that "
-        "fedbus data prepare wrote."
-    },
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
     encoding={"default_text": f"float32, or {ENCODING} in rows of the head with the strategy whitened"},
     corrections={"default_text": "exact, or fast for a ViT with the strategy whitened"},
@@ -112,14 +97,6 @@ def demo(
         Path | None,
         typer.Option("--out", help="Folder for the report, the recording and the model. Default: runs/RUN."),
     ] = None,
-    model: Annotated[
-        str | None,
-        typer.Option(
-            "--model",
-            help="Pretrained image classifier to train: a name on the Hugging Face hub, such as "
-            f"{DEFAULT_MODEL}, or a folder written by save_pretrained. It is built once, and kept.",
-        ),
-    ] = None,
     threads: Threads = None,
     port: Annotated[
         int, typer.Option("--port", min=0, max=65_535, help="Port of the dashboard. 0: any free port.")
@@ -135,17 +112,12 @@ def demo(
     This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, the same command
     continues.
     """
-    settings, data = given_settings(options), options["data"]
-    if model is not None and options["artifacts"] is not None:
-        raise typer.BadParameter("--model builds a model, and --artifacts names one; leave out one of them")
-    if model is not None and (data is None or _is_prepared(data)):
-        raise typer.BadParameter(
-            "--model needs photos (--data FOLDER); for a prepared dataset, build the model with fedbus artifacts build"
-        )
+    request = request_of(options, conventions=DEMO)
+    settings, data, model = request.settings, options["data"], options["model"]
+    check_sources(request)
     if data is not None and not data.exists():
         raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
     labelling = check_labeller(settings)
-    check_before_data(settings)
     # Each tab would hold a copy of a pretrained model, so a single one uses all cores.
     mix = given_clients(clients) if clients else default_clients(browsers=1 if model else 2)
     if model and mix == ClientMix(browser=1):
@@ -155,25 +127,24 @@ def demo(
         check_page()
     configure("demo")
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
-    with demo_folder(out, {**settings, "model": model}) as (run, out, continues):
+    with demo_folder(out, settings) as (run, out, continues):
         check_report_outputs(out)
         check_recording_output(out / RECORDING)
         check_model_outputs(out)
         if continues:
             console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
-        is_new, has_labels = data is not None and not _is_prepared(data), labelling.provider == "truth"
-        if is_new:
-            seed = settings.get("seed", all_settings()["seed"].default)
-            settings["sources"] |= _prepare_source(data, out / DATA, model=model, has_labels=has_labels, seed=seed)
-        file = run_of_settings(with_demo_choices(fit_to_data(settings)))
-        config, sources = file.config, file.sources
-        assert isinstance(sources, RunSources)
-        print_notices(without_waiting(start_notices(file)))
-        labels_held_out = is_new and not has_labels
-        if not continues and (expected := expected_time(config, sources, mix, labels_held_out=labels_held_out)):
-            console.print(expected, soft_wrap=True)
-        if labels_held_out:
-            _label_held_out(sources.users, config.labelling)
+        labels_held_out = is_raw(data) and labelling.provider != "truth"
+
+        def announce(file: RunFile) -> None:
+            print_defaults(file)
+            print_notices(without_waiting(start_notices(file)))
+            if not continues and (
+                expected := expected_time(file.config, file.files, mix, labels_held_out=labels_held_out)
+            ):
+                _print(expected)
+
+        file = RunPreparer(TerminalListener(), out / DATA).prepare(request, announce)
+        config, sources = file.config, file.files
         # Find errors in the data before anything is started.
         read_sources(config, sources)
         work = _demo(
@@ -302,91 +273,6 @@ async def _started(bus: Bus, run: str, config: RunConfig, sources: RunSources) -
             started = await start_run(bus, run, config, sources)
     await bus.publish(RoundStarted(run=run, round=1))
     return started
-
-
-def _is_prepared(data: Path) -> bool:
-    """Return whether a folder has a dataset, or two that were prepared together."""
-    names = (MANIFEST_NAME, JOURNAL_NAME, f"{USERS}/{MANIFEST_NAME}")
-    return any((data / name).is_file() for name in names)
-
-
-def _prepare_source(source: Path, out: Path, *, model: str | None, has_labels: bool, seed: int) -> dict[str, Path]:
-    """Convert a table, photos or texts into two datasets below ``out``, and build the model if one is named.
-
-    Return their folders as the table ``sources`` of a run's settings.
-
-    Args:
-        model: name of an image classifier on the Hugging Face hub, or a folder with one.
-        has_labels: whether the labels are those of the source, such as the names of the photos' folders. The model then
-            gets a new head for them. Otherwise a labeller finds them among the model's own classes.
-        seed: random seed for the choice of the held-out examples.
-
-    Raises:
-        FedbusError: the model cannot be built, or the source cannot be read or does not fit it.
-    """
-    artifacts = None
-    if model is not None:
-        if source.is_dir() and not any(path.suffix.lower() in image_suffixes() for path in source.rglob("*")):
-            raise PreparationError(f"{source} has no photos", hint="leave out --model for other data")
-        classes = _classes_of(source) if has_labels else None
-        with stages() as stage:
-            artifacts = pretrained_artifacts(model, classes, report=_print, stage=stage)
-    request = Preparation(
-        source, out, model=artifacts, default_share=HELD_OUT_SHARE, seed=seed, for_new_model=model is None
-    )
-    by_hand = replace(
-        request, out=Path("DIR"), held_out=HELD_OUT_SHARE, for_new_model=request.for_new_model and source.is_dir()
-    )
-    advice = f"add the option to this command, and use --data DIR/{USERS}:"
-    try:
-        with progress_of_steps() as show:
-            prepared = prepare_data(request, progress=show)
-    except FedbusError as error:
-        # The hint names an option of `data prepare`, which the demo does not have.
-        if re.search(r"(^| )--\w", error.hint) and "fedbus " not in error.hint:
-            error.hint += f"; {advice} {prepare_command(by_hand)}"
-        raise
-    if has_labels:
-        print_prepared(prepared)
-    else:
-        for manifest, folder in zip(prepared.manifests, prepared.folders, strict=True):
-            print_summary(manifest, folder, with_labels=False)
-    if notes := [note for note in prepared.notes if "--split" in note or "--user " in note]:
-        for note in () if has_labels else notes:
-            print_line(note)
-        print_line(f"To change what is held out, {advice}")
-        print_line(f"  {prepare_command(by_hand)}")
-    return {"data": out / USERS, **({"artifacts": artifacts} if artifacts else {})}
-
-
-def _label_held_out(users: Path, labelling: LabellingSpec) -> None:
-    """Label the held-out examples beside the users' dataset with the run's labeller.
-
-    Raises:
-        FedbusError: the labeller cannot label them.
-        typer.Exit: the operator interrupted it.
-    """
-    # Imported here, because the client of the API takes seconds to import.
-    from fedbus.agents.labeller.label_images import label_dataset, why_unlabelled
-
-    folder, settings = users.parent / HELD_OUT, LabellerSettings()
-    total = len(load_dataset(folder, verify=False))
-    # An image classifier may have to be downloaded first.
-    with progress_of_steps(at_first="starting the labeller") as show:
-        progress = partial(show, f"labelling {HELD_OUT}")
-        work = label_dataset(folder, labelling, settings, progress=progress, drop_unlabelled=True)
-        labelled = asyncio.run(until_interrupted(work))
-    if labelled is None:
-        errors.print("interrupted; all labels so far are kept. Type the same command to continue", soft_wrap=True)
-        raise typer.Exit(INTERRUPTED)
-    if labelled < total:
-        line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
-        _print(f"{line} ({why})" if (why := why_unlabelled(labelling, settings)) else line)
-
-
-def _classes_of(source: Path) -> tuple[str, ...] | None:
-    """Return the classes that folders of photos name, or None if there are none."""
-    return labels_in(folder_sources(source)) or None if source.is_dir() else None
 
 
 def _print(line: str) -> None:

@@ -10,13 +10,12 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.setting import parse_settings
 from fedbus.agents.core.schemas.setting_list import nested
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
 from fedbus.agents.runtime.run_control.from_run import Fork, fork_of, stored_sources
-from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
+from fedbus.agents.runtime.run_control.run_commands import begin_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -118,8 +117,7 @@ async def _start_live(run: str, name: str, choice: RoundChoice, settings: dict[s
             raise typer.BadParameter("--live continues runs of the running fedbus, not recordings")
         new = await fork_of(source.bus, source.started, choice, settings)
         print_notices(await start_notices(new.successor.file, source.bus.objects))
-        await begin_run(source.bus, name, new.config, await stored_sources(source.bus.objects, new))
-        await begin_round(source.bus, RoundStarted(run=name, round=1))
+        await begin_run(source.bus, name, new.config, await stored_sources(source.bus.objects, new), first_round=True)
         _print_start(new)
         console.print(f"{name} has started: fedbus watch {name}", soft_wrap=True)
         await report_if_not_started(source.bus, name)

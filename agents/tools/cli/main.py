@@ -8,62 +8,93 @@ from typing import Annotated
 
 import typer
 
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.cli.command_groups import lazy
 from fedbus.agents.tools.cli.console import errors, escape_unprintable, print_notice
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import collect_rarely
 
 COMMANDS = {
-    "Run": {
+    "Main commands": {
         "demo": "fedbus.agents.tools.cli.demo:demo",
-        "lesson": "fedbus.agents.tools.cli.lesson:lesson",
-        "simulate": "fedbus.agents.tools.cli.simulate:simulate_command",
-        "sweep": "fedbus.agents.tools.cli.sweep:sweep",
-        "fork": "fedbus.agents.tools.cli.fork:fork",
-        "compare": "fedbus.agents.tools.cli.compare:compare",
-        "cross-validate": "fedbus.agents.tools.cli.cross_validate:cross_validate",
         "up": "fedbus.agents.tools.cli.serve:up",
         "broker": "fedbus.agents.tools.cli.serve:broker",
-        "site": "fedbus.agents.tools.cli.site:app",
         "agent": "fedbus.agents.tools.cli.local_instance:agent",
         "client": "fedbus.agents.tools.cli.clients:client",
-        "helper": "fedbus.agents.tools.cli.helper:helper",
-        "env": "fedbus.agents.tools.cli.local_instance:env",
-        "dashboard": "fedbus.agents.tools.cli.local_instance:dashboard",
         "run": "fedbus.agents.tools.cli.main:run_app",
         "round": "fedbus.agents.tools.cli.runs:round_app",
-    },
-    "Observe": {
         "watch": "fedbus.agents.tools.cli.watch:watch",
-        "top": "fedbus.agents.tools.cli.top:top",
-        "clients": "fedbus.agents.tools.cli.clients:list_clients",
-        "record": "fedbus.agents.tools.cli.record:record",
         "replay": "fedbus.agents.tools.cli.replay:replay",
-        "report": "fedbus.agents.tools.cli.report:report",
-        "plot": "fedbus.agents.tools.cli.plot:plot",
-        "users": "fedbus.agents.tools.cli.report:users",
-        "profile": "fedbus.agents.tools.cli.profile:profile",
-        "export": "fedbus.agents.tools.cli.export:export",
-        "audit-privacy": "fedbus.agents.tools.cli.audit_privacy:audit_privacy",
-        "verify": "fedbus.agents.tools.cli.maintenance:verify",
+        "simulate": "fedbus.agents.tools.cli.simulate:simulate_command",
     },
-    "Models and data": {
-        "artifacts": "fedbus.agents.tools.cli.artifacts:app",
+    "Data and models": {
         "data": "fedbus.agents.tools.cli.data:app",
+        "artifacts": "fedbus.agents.tools.cli.artifacts:app",
         "model": "fedbus.agents.tools.cli.model:app",
         "evaluate": "fedbus.agents.tools.cli.evaluate:evaluate",
+    },
+    "Results": {
+        "report": "fedbus.agents.tools.cli.report:report",
+        "users": "fedbus.agents.tools.cli.report:users",
+        "plot": "fedbus.agents.tools.cli.plot:plot",
+        "export": "fedbus.agents.tools.cli.export:export",
+        "record": "fedbus.agents.tools.cli.record:record",
+    },
+    "Experiments": {
+        "compare": "fedbus.agents.tools.cli.compare:compare",
+        "sweep": "fedbus.agents.tools.cli.sweep:sweep",
+        "cross-validate": "fedbus.agents.tools.cli.cross_validate:cross_validate",
+        "fork": "fedbus.agents.tools.cli.fork:fork",
+    },
+    "Participants": {
+        "token": "fedbus.agents.tools.cli.token:app",
+        "lesson": "fedbus.agents.tools.cli.lesson:lesson",
+        "site": "fedbus.agents.tools.cli.site:app",
         "client-package": "fedbus.agents.tools.cli.client_package:client_package",
     },
-    "Operate": {
+    "Privacy": {
+        "helper": "fedbus.agents.tools.cli.helper:helper",
+        "audit-privacy": "fedbus.agents.tools.cli.audit_privacy:audit_privacy",
+    },
+    "Monitoring": {
+        "dashboard": "fedbus.agents.tools.cli.local_instance:dashboard",
+        "top": "fedbus.agents.tools.cli.top:top",
+        "clients": "fedbus.agents.tools.cli.clients:list_clients",
+        "profile": "fedbus.agents.tools.cli.profile:profile",
+    },
+    "Operation": {
         "doctor": "fedbus.agents.tools.cli.doctor:doctor",
-        "token": "fedbus.agents.tools.cli.token:app",
-        "nats-config": "fedbus.agents.tools.cli.nats_config:nats_config",
-        "streams": "fedbus.agents.tools.cli.nats_config:streams",
+        "env": "fedbus.agents.tools.cli.local_instance:env",
+        "verify": "fedbus.agents.tools.cli.maintenance:verify",
         "dlq": "fedbus.agents.tools.cli.dlq:app",
         "gc": "fedbus.agents.tools.cli.maintenance:gc",
+        "streams": "fedbus.agents.tools.cli.nats_config:streams",
+        "nats-config": "fedbus.agents.tools.cli.nats_config:nats_config",
     },
 }
 """Import paths of the commands, by their heading in the help."""
+OVERVIEW = {
+    "Main commands": {
+        "demo": "Train once on this machine, and write a report. Start here.",
+        "up": "Run broker, agents and dashboard together.",
+        "broker": "Run only the broker.",
+        "agent": "Run one agent, such as the labeller or the aggregator.",
+        "client": "Run clients that train.",
+        "run": "Start, list, show and cancel runs.",
+        "round": "Start a round of a run.",
+        "watch": "Follow the progress of a run.",
+        "replay": "Repeat a recorded run, and compare its decisions.",
+        "simulate": "Simulate a run in one process, without broker and clients.",
+    },
+    "More commands": {topic: ", ".join(names) for topic, names in list(COMMANDS.items())[1:]},
+    "Terms": {
+        "user": "one participant's dataset, which FL papers usually call a client",
+        "client": "a process or browser tab that trains for users",
+        "run": "trains one model in rounds, with one task per selected user",
+    },
+    "Options": {"--version": "Print the version.", "--install-completion": "Install completion for the current shell."},
+}
+"""The rows of ``fedbus --help``, which has at most 40 lines."""
 RUN_COMMANDS = {
     "start": "fedbus.agents.tools.cli.runs:run_start",
     "list": "fedbus.agents.tools.cli.run_list:run_list",
@@ -83,15 +114,6 @@ _TyperError: type[Exception] = next(base for base in typer.BadParameter.__mro__ 
 """The base of typer's errors. Older versions of typer take it from click, and do not export it."""
 
 
-class WrongUsageError(FedbusError):
-    """The command or one of its arguments does not exist; `--help` lists what there is.
-
-    Nothing was done. The exit code is 2.
-    """
-
-    code = "usage"
-
-
 class FileProblemError(FedbusError):
     """The operating system does not let the command read or write a file.
 
@@ -105,7 +127,7 @@ run_app = typer.Typer(
     cls=lazy({"Commands": RUN_COMMANDS}), no_args_is_help=True, help="Start, list, show and cancel runs."
 )
 app = typer.Typer(
-    cls=lazy(COMMANDS),
+    cls=lazy(COMMANDS, OVERVIEW),
     name="fedbus",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
@@ -127,12 +149,7 @@ def _fedbus(
         bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Print the version and exit.")
     ] = False,
 ) -> None:
-    """Federated learning on an event bus (NATS), with training in browser tabs.
-
-    user:    one participant's dataset, which FL papers usually call a client
-    client:  a process or browser tab that trains for users
-    run:     trains one model in rounds, with one task per selected user in each round
-    """
+    """Federated learning on an event bus (NATS), with training in browser tabs."""
 
 
 def main() -> None:

@@ -47,9 +47,10 @@ def with_settings(*, without: Collection[str] = (), **changes: Mapping[str, Any]
                 inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
             )
         command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
-        # Typer reads the signature, and ``AliasCommand`` the aliases.
+        # Typer reads the signature, and ``AliasCommand`` the other two.
         vars(command)["__signature__"] = inspect.Signature(parameters)
         vars(command)["option_aliases"] = {each.old_option: each.option for each in settings if each.old_option}
+        vars(command)["main_options"] = {each.option for each in settings if each.is_main}
         return command
 
     return extend

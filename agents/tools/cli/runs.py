@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.run_control.from_run import Successor
-from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, new_run_name
+from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -26,13 +26,15 @@ from fedbus.agents.tools.cli.run_options import (
     FromRound,
     FromRun,
     RunName,
+    prepare_in_terminal,
     print_notices,
+    request_of,
     round_to_start_from,
-    run_of_command,
     successor_of_options,
 )
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
+from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.bus.schemas.subjects import valid_token
@@ -70,8 +72,16 @@ def run_start(
     if from_run:
         asyncio.run(_start_from(options, run, from_run, choice, start_round))
         return
-    file = run_of_command(options, config_file)
-    asyncio.run(_run_start(run, file, start_round))
+    request = request_of(options, config_file)
+    if is_raw(request.source("data")):
+        asyncio.run(_check_can_start(run))
+    asyncio.run(_run_start(run, prepare_in_terminal(request), start_round))
+
+
+async def _check_can_start(run: str) -> None:
+    """Find a missing broker or a taken name before a preparation of minutes."""
+    async with connected("cli", writes=True) as bus:
+        await check_free(bus, run)
 
 
 async def _run_start(run: str, file: RunFile, start_round: bool) -> None:
@@ -90,9 +100,7 @@ async def _start_from(
 async def _begin(bus: Bus, run: str, file: RunFile, start_round: bool, *, successor: Successor | None = None) -> None:
     config = file.config
     print_notices(await start_notices(file, bus.objects))
-    started = await begin_run(bus, run, config, file.sources)
-    if start_round:
-        await bus.publish(RoundStarted(run=run, round=1))
+    started = await begin_run(bus, run, config, file.sources, first_round=start_round)
     if successor:
         if successor.warning:
             errors.print(successor.warning, soft_wrap=True)

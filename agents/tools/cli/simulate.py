@@ -41,9 +41,10 @@ from fedbus.agents.tools.cli.run_options import (
     FromRound,
     FromRun,
     RunName,
+    prepare_in_terminal,
     print_notices,
+    request_of,
     round_to_start_from,
-    run_of_command,
     successor_of_options,
 )
 from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
@@ -124,7 +125,7 @@ def simulate_command(
         if from_run:
             file, copies = asyncio.run(_from_run(options, from_run, choice, folder))
         else:
-            file, copies = run_of_command(options, config_file), None
+            file, copies = prepare_in_terminal(request_of(options, config_file)), None
         simulate_and_write(run, file, how, copies, outputs)
 
 

@@ -21,7 +21,7 @@ from fedbus.agents.runtime.run_control.data_notices import describe_unused
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.settings import SiteSettings, variable
-from fedbus.agents.tools.cli.command_groups import AliasCommand
+from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.options import option_of
@@ -53,7 +53,7 @@ def _checked_name(name: str) -> str:
         ) from None
 
 
-@app.command(cls=AliasCommand)
+@app.command()
 def prepare(
     dataset: Annotated[Path, typer.Argument(help="Dataset folder, written by fedbus data prepare.")],
     name: Annotated[
@@ -74,7 +74,7 @@ def prepare(
     counts = f"{number_of(len(site.users), 'users')} with {number_of(site.examples, 'examples')} in all"
     console.print(f"{name}: {counts}, which stay in {out}", soft_wrap=True)
     if site.unused:
-        print_notice(describe_unused(loaded, owned, UserExamples(users, examples, scheme), "The site"))
+        print_notice(spelled(describe_unused(loaded, owned, UserExamples(users, examples, scheme), "The site")))
     console.print(f"copy {out / SITE_FILE} to the hub, and start a run there with --site {SITE_FILE}", soft_wrap=True)
 
 

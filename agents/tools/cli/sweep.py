@@ -11,12 +11,12 @@ import typer
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, print_table, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
+from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.experiments.measures import Measure
 from fedbus.agents.tools.experiments.planned_run import Speed, notices_of
 from fedbus.agents.tools.experiments.plotted import sweep_folder
@@ -26,6 +26,7 @@ from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.state_file import StateWriter
 from fedbus.agents.tools.experiments.sweep_file import Sweep, read_sweep_file
+from fedbus.agents.tools.starting.preparer import RunPreparer
 
 
 def sweep(
@@ -53,7 +54,9 @@ def sweep(
     If it is interrupted, the same command continues it. Exit with 1 if a run failed.
     """
     changes = {"metric": metric, CENTRAL: central, **Speed(together, engine, device).given()}
-    planned = read_sweep_file(file, short=short, models=DataModels(print_progress), changes=changes)
+    planned = read_sweep_file(
+        file, short=short, preparer=RunPreparer(TerminalListener(print_progress)), changes=changes
+    )
     measure = choose_measure(planned.measures, [planned.runs], print_progress)
     folder = out or sweep_folder(file, short=short)
     recordings = RunRecordings(folder / RUNS)

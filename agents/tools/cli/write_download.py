@@ -1,4 +1,4 @@
-"""Write a file for ``fedbus.agents.gateway.downloads``, which starts this program and sends it a request as JSON."""
+"""Write a file for ``dashboard/downloads.py``, which starts this program and sends it a request as JSON."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import sys
 from pathlib import Path
 from zipfile import ZipFile
 
-from fedbus.agents.gateway.downloads import REFUSED, UNKNOWN
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, ModelUnknownError, RunUnknownError, find_run
 from fedbus.agents.tools.analysis.model_export import ExportFormat, fetched_model, write_model
 from fedbus.agents.tools.cli.report import rounds_csv, save_report
+from fedbus.agents.tools.dashboard.downloads import REFUSED, UNKNOWN
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

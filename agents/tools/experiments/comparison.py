@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import math
 import statistics
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
 from fedbus.agents.core.views.metric import Metric
-from fedbus.agents.runtime.run_control.data_defaults import DataModels, manifest_in
+from fedbus.agents.runtime.run_control.data_defaults import manifest_in
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
 from fedbus.agents.tools.experiments.measures import BEST, FINAL, POINTS, USERS, Measure, Unit
@@ -28,6 +28,8 @@ from fedbus.agents.tools.experiments.scores import RunScores, comparable, size_o
 from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on, stall_notes
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
 from fedbus.agents.tools.experiments.sweep_file import label_of, seeds_of
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.agents.tools.starting.request import PreparationListener
 
 _OTHER_EXAMPLES = "A and B are evaluated on different examples, so their results cannot be compared"
 MIXED_BEST = (
@@ -248,7 +250,7 @@ def plan_comparison(
     first_seed: int | None,
     measures: Sequence[Measure],
     central: bool,
-    report: Callable[[str], object],
+    listener: PreparationListener,
 ) -> Comparison:
     """Return a comparison whose runs have not been simulated yet.
 
@@ -257,7 +259,7 @@ def plan_comparison(
         seeds, first_seed: a list of seeds, or their number and the first one. Without both, see ``both_sides``.
         measures: see ``choose_measure``.
         central: whether to add the central baselines of both methods.
-        report: called with each choice and warning that users should read before the start.
+        listener: hears each choice and warning that users should read before the start.
 
     Raises:
         FedbusError: see ``both_sides``, ``check_sides`` and ``choose_measure``.
@@ -265,10 +267,10 @@ def plan_comparison(
     chosen = None
     if seeds is not None or first_seed is not None:
         chosen = seeds_of(DEFAULT_SEEDS if seeds is None else seeds, first_seed or 0)
-    sides = both_sides(methods, chosen, folder=Path(), options=options, models=DataModels(report))
+    sides = both_sides(methods, chosen, folder=Path(), options=options, preparer=RunPreparer(listener))
     if differences := check_sides(*sides):
-        report(differences)
-    measure = choose_measure(measures, [side.all_runs for side in sides], report)
+        listener.note(differences)
+    measure = choose_measure(measures, [side.all_runs for side in sides], listener.note)
     return Comparison(*sides, measure, baselines=_baselines(*sides) if central and CENTRAL not in methods else ())
 
 

@@ -26,7 +26,6 @@ from typing import Any
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.data_defaults import with_setting_names
 from fedbus.agents.tools.analysis.report.text import duration
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.experiments.central import simulate_central
@@ -281,7 +280,7 @@ def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers
                 write_users(simulated.bus, list(events), path, 1 if run.speed.engine else workers)
             complete(record_run(simulated.bus, name, path, include="summary"))
     except FedbusError as error:
-        problem = with_setting_names(f"{error.message} ({error.hint})" if error.hint else error.message)
+        problem = f"{error.message} ({error.hint})" if error.hint else error.message
     except Exception:
         problem = traceback.format_exc()
     connection.send(problem)

@@ -30,10 +30,15 @@ from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_defaults import check_model
 from fedbus.agents.runtime.run_control.data_notices import data_notices
-from fedbus.agents.runtime.run_control.run_file import RunFileError, run_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.simulation.devices_by_name import with_files
 from fedbus.agents.tools.simulation.engine_choice import torch_device
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.agents.tools.starting.request import (
+    RUN_FILE,
+    RunRequest,
+)
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.process.files import sha256_of
 from fedbus.data.dataset import MANIFEST_NAME
@@ -100,7 +105,9 @@ class PlannedRun:
         return ", ".join(filter(None, (self.label, f"seed {self.config.seed}")))
 
 
-def plan_run(content: Mapping[str, Any], folder: Path, label: str = "") -> PlannedRun:
+def plan_run(
+    content: Mapping[str, Any], folder: Path, label: str = "", preparer: RunPreparer | None = None
+) -> PlannedRun:
     """Return the run with these settings, after a check that they are valid.
 
     Args:
@@ -118,10 +125,8 @@ def plan_run(content: Mapping[str, Any], folder: Path, label: str = "") -> Plann
         raise RunFileError(f"{DEVICES} is a name or a file, not {devices!r}")
     devices = with_files(devices, lambda name: str(folder / name) if name and (folder / name).is_file() else name)
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
-    file = run_of(settings, folder)
-    if not isinstance(file.sources, RunSources):
-        raise RunFileError("an experiment needs files with data and model", hint="replace [objects] by [sources]")
-    return checked_run(label, file.config, file.sources, devices, speed)
+    file = (preparer or RunPreparer()).prepare(RunRequest(config_names(settings), RUN_FILE, folder))
+    return checked_run(label, file.config, file.files, devices, speed)
 
 
 def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str, speed: Speed) -> PlannedRun:
@@ -140,12 +145,12 @@ def with_seed(run: PlannedRun, seed: int) -> PlannedRun:
 def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
     """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
     every = {run.label: run for run in runs}
+    models = {run.sources.artifacts for run in runs}
+    parameters = {folder: load_manifest(folder, verify=False).trainable_count for folder in models}
     of_protection = {
-        label: protection_notices(
-            run.config, load_manifest(run.sources.artifacts, verify=False).trainable_count, is_simulated=True
-        )
+        label: notices
         for label, run in every.items()
-        if run.config.protection is not None
+        if (notices := protection_notices(run.config, parameters[run.sources.artifacts], is_simulated=True))
     }
     of_data = {label: data_notices(run.config, run.sources) for label, run in every.items()}
     return [*_merged(of_data), *_merged(of_protection)]

@@ -17,13 +17,13 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting import parse_setting
 from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat, nested
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.central import central_run
 from fedbus.agents.tools.experiments.planned_run import DEVICES, PlannedRun, Speed
 from fedbus.agents.tools.experiments.scores import RunScores, read_scores
 from fedbus.agents.tools.experiments.state_file import read_state
 from fedbus.agents.tools.experiments.sweep_file import label_of, merged, plan_runs, settings_in
+from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import first_of
 
@@ -89,7 +89,7 @@ def both_sides(
     *,
     folder: Path,
     options: Settings,
-    models: DataModels | None = None,
+    preparer: RunPreparer | None = None,
 ) -> tuple[Side, Side]:
     """Return the sides of a comparison.
 
@@ -98,7 +98,7 @@ def both_sides(
         seeds: the seeds to simulate. Default: those of a side that has finished, or else 0 to 9.
         folder: start of relative paths in ``options``.
         options: settings of both sides, which replace those in files.
-        models: chooses models for data without one. Give it to hear of its choices.
+        preparer: prepares data and models. Give it to hear of its choices.
 
     Raises:
         RunFileError: a text describes no side, a setting is unknown or invalid, or seeds or options have no effect.
@@ -108,7 +108,7 @@ def both_sides(
     seeds = seeds_to_compare((a.finished if a else None, b.finished if b else None), seeds, options)
     # A run file can be in another folder.
     options = _with_absolute_paths(options, folder)
-    planner = _Planner(seeds, folder, options, models or DataModels())
+    planner = _Planner(seeds, folder, options, preparer or RunPreparer())
     if CENTRAL in methods:
         if methods[0] == methods[1]:
             raise RunFileError("central is the baseline of the other method", hint="compare fedavg with central")
@@ -124,7 +124,8 @@ def _with_absolute_paths(settings: Settings, folder: Path) -> Settings:
     paths = {
         name: (folder / value).absolute()
         for name, value in sources.items()
-        if name in ("artifacts", "data", "held_out") and isinstance(value, str | Path)
+        if isinstance(value, str | Path)
+        and (name in ("artifacts", "data", "held_out") or (name == "model" and (folder / value).exists()))
     }
     return {**settings, "sources": {**sources, **paths}} if paths else settings
 
@@ -146,7 +147,7 @@ class _Planner:
     seeds: Sequence[int]
     folder: Path
     options: Settings
-    models: DataModels
+    preparer: RunPreparer
 
     def side(self, method: str | Settings) -> Side:
         """Return the side that this text or these changes describe."""
@@ -170,7 +171,7 @@ class _Planner:
         if "seed" in changes:
             raise RunFileError("a method has no seed, because both run with the same ones", hint="leave seed out")
         settings = merged(self.options, config_names(nested(changes)))
-        return Side(name, plan_runs(settings, self.seeds, self.folder, name, self.models))
+        return Side(name, plan_runs(settings, self.seeds, self.folder, name, self.preparer))
 
     def _in_file(self, path: Path, entry: str) -> Side:
         """Return the side in a run file, or the one with this name in a sweep file."""
@@ -178,7 +179,7 @@ class _Planner:
         entries = settings_in(read_toml(path))
         found = entries[_named([each.name for each in entries], entry, path)]
         name = f"{path.stem}: {found.name}" if entry else path.stem
-        runs = plan_runs(merged(found.settings, self.options), self.seeds, path.parent, name, self.models)
+        runs = plan_runs(merged(found.settings, self.options), self.seeds, path.parent, name, self.preparer)
         return Side(name, runs, earlier=EXPERIMENTS / path.stem / RUNS)
 
 

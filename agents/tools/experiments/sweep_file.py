@@ -16,11 +16,11 @@ from typing import Any, NamedTuple
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, flat, nested, tables_merged
-from fedbus.agents.runtime.run_control.data_defaults import DataModels
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.central import central_run
 from fedbus.agents.tools.experiments.measures import Measure, measures_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
+from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.errors import FedbusError
 
 _VALUE = re.compile(r"true|false|null|[-+]?[0-9.]+(e[-+]?[0-9]+)?|\[.*\]", re.IGNORECASE)
@@ -205,14 +205,14 @@ class Sweep:
 
 
 def read_sweep_file(
-    path: Path, *, short: bool = False, models: DataModels | None = None, changes: Settings | None = None
+    path: Path, *, short: bool = False, preparer: RunPreparer | None = None, changes: Settings | None = None
 ) -> Sweep:
     """Read a sweep file. Relative paths start at its folder. This raises the same errors as ``sweep_of``.
 
     Args:
         changes: replace keys at the top of the file, unless they are empty or false.
     """
-    return sweep_of(with_changes(read_toml(path), changes or {}), path.parent, short=short, models=models)
+    return sweep_of(with_changes(read_toml(path), changes or {}), path.parent, short=short, preparer=preparer)
 
 
 def with_changes(content: Settings, changes: Settings) -> dict[str, Any]:
@@ -220,23 +220,23 @@ def with_changes(content: Settings, changes: Settings) -> dict[str, Any]:
     return {**content, **{name: value for name, value in changes.items() if value}}
 
 
-def sweep_of(content: Settings, folder: Path, *, short: bool = False, models: DataModels | None = None) -> Sweep:
+def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: RunPreparer | None = None) -> Sweep:
     """Return the runs that a sweep file describes.
 
     Args:
         content: the parsed file.
         folder: start of relative paths.
         short: whether the settings in ``[short]`` replace others.
-        models: chooses models for data without one. Give it to hear of its choices.
+        preparer: prepares data and models. Give it to hear of its choices.
 
     Raises:
         RunFileError: a setting is unknown or invalid, or there are too many runs.
         FedbusError: artifacts or data are missing, or two settings contradict each other.
     """
-    models = models or DataModels()
+    preparer = preparer or RunPreparer()
     dimensions, named, seeds = _planned(content, short=short)
     entries = [
-        SweepEntry(each.name, each.labels, each.settings, plan_runs(each.settings, seeds, folder, each.name, models))
+        SweepEntry(each.name, each.labels, each.settings, plan_runs(each.settings, seeds, folder, each.name, preparer))
         for each in named
     ]
     names = [dimension.name for dimension in dimensions]
@@ -347,12 +347,11 @@ def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[N
 
 
 def plan_runs(
-    settings: Settings, seeds: Sequence[int], folder: Path, label: str, models: DataModels
+    settings: Settings, seeds: Sequence[int], folder: Path, label: str, preparer: RunPreparer
 ) -> tuple[PlannedRun, ...]:
     """Return a run for each seed. This raises the same errors as ``plan_run``, with the label in their message."""
     try:
-        settings = models.complete(settings, folder)
-        first = plan_run({**settings, "seed": seeds[0]}, folder, label)
+        first = plan_run({**settings, "seed": seeds[0]}, folder, label, preparer)
         return (first, *(with_seed(first, seed) for seed in seeds[1:]))
     except FedbusError as error:
         if not label:

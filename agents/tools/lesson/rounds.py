@@ -15,12 +15,12 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.agents.core.learning.interfaces import Tensor
-from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelPublished, RunFinished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.runtime.run_control.run_commands import cancel_run
-from fedbus.agents.runtime.run_control.run_setup import StoredSources, publish_start, put_artifacts
+from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
+from fedbus.agents.runtime.run_control.run_setup import StoredSources, put_artifacts
 from fedbus.agents.tools.lesson.classroom import Classroom, Model, Phone, quorum_among, worst
 from fedbus.agents.tools.lesson.kept_model import kept_page
 from fedbus.agents.tools.lesson.messages import Cheating
@@ -187,8 +187,7 @@ class Lesson:
         config = run_config(len(phones), len(things), is_defended=is_defended).model_copy(update={"quorum": quorum})
         newest = self.room.models[-1].weights
         sources = StoredSources(await put_document(objects, dataset), self._artifacts, newest, None)
-        await publish_start(self._bus, run, config, sources, None)
-        await self._bus.publish(RoundStarted(run=run, round=1))
+        await begin_run(self._bus, run, config, sources, first_round=True)
 
     @property
     def _artifacts(self) -> Ref:

@@ -18,8 +18,7 @@ from starlette.routing import BaseRoute, Mount, Route, request_response
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Failures, Required
 from fedbus.agents.gateway.access import GRANT, address_of, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.request_body import read_body, read_bytes
-from fedbus.agents.gateway.run_control import Handler, reporting_errors
+from fedbus.agents.gateway.request_body import Handler, read_body, read_bytes, reporting_errors
 from fedbus.agents.runtime.machine import network_addresses
 from fedbus.agents.tools.lesson import messages
 from fedbus.agents.tools.lesson.classroom import LessonError

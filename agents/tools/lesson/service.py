@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -87,7 +88,7 @@ async def _serve(
     ):
         lesson = Lesson(bus, room, model)
         async with running_gateway(
-            gateways_bus, settings, lambda driver, usual: LessonRoutes(lesson, driver).among(usual)
+            gateways_bus, settings, lambda driver, usual: nullcontext(LessonRoutes(lesson, driver).among(usual))
         ) as url:
             on_ready(login.model_copy(update={"gateway_url": url}).page("lesson"), room.deleted)
             try:

@@ -41,6 +41,7 @@ PRELOADED = (
     "fedbus.agents.gateway.service",
     "fedbus.agents.labeller.service",
     "fedbus.agents.runtime.process",
+    "fedbus.agents.tools.dashboard.routes",
 )
 
 

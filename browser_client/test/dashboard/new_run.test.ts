@@ -17,7 +17,7 @@ test('the problem of an upload is not shown for other data', async () => {
 });
 
 test('a problem belongs to the field whose option and value it quotes', () => {
-  const message = 'no model reaches --stop-at 80 (write --stop-at 0.8)';
-  expect(problemAt('--stop-at', '80', message)).toBe('no model reaches 80 (write 0.8)');
-  expect([problemAt('--stop-at', '', message), problemAt('--users', '80', message)]).toEqual(['', '']);
+  const message = 'no model reaches “Stop at” 80 (write “Stop at” 0.8)';
+  expect(problemAt('Stop at', '80', message)).toBe('no model reaches 80 (write 0.8)');
+  expect([problemAt('Stop at', '', message), problemAt('Users', '80', message)]).toEqual(['', '']);
 });

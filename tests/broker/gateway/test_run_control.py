@@ -12,10 +12,10 @@ import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
 from fedbus.agents.gateway.request_body import MAX_BODY
-from fedbus.agents.gateway.run_control import reachable
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.runtime.run_control.settings_form import as_command, fields, read_form
+from fedbus.agents.tools.dashboard.run_control import reachable
+from fedbus.agents.tools.dashboard.settings_form import as_command, fields, read_form
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings

@@ -14,12 +14,11 @@ import typer.main
 from typer.testing import CliRunner
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
-from fedbus.agents.runtime.run_control.data_defaults import read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.settings import settings_classes, variables
 from fedbus.agents.tools.cli.main import app
 from fedbus.bus.recording.files import Recording
-from tests.run_options import config_of_options
+from tests.run_options import config_of_options, run_in_file
 
 ROOT = Path(__file__).parents[3]
 MODULES = """
@@ -154,8 +153,8 @@ def test_run_files_with_earlier_and_new_names_give_the_same_run(tmp_path: Path) 
     earlier, new = tmp_path / "earlier.toml", tmp_path / "new.toml"
     earlier.write_text(RUN_FILE)
     new.write_text(NEW_RUN_FILE)
-    config = read_run_with_model(earlier).config
-    assert config == read_run_with_model(new).config
+    config = run_in_file(earlier).config
+    assert config == run_in_file(new).config
     assert (config.images_per_user, config.over_norm, config.training.select) == (7, "refuse", "mismatched")
 
 
@@ -163,7 +162,7 @@ def test_a_run_file_with_both_names_of_a_setting_is_rejected(tmp_path: Path) -> 
     file = tmp_path / "run.toml"
     file.write_text("images_per_user = 7\nexamples_per_user = 7\n")
     with pytest.raises(RunFileError, match="examples_per_user and images_per_user are the same setting"):
-        read_run_with_model(file)
+        run_in_file(file)
 
 
 def test_http_paths_still_exist(monkeypatch: pytest.MonkeyPatch) -> None:

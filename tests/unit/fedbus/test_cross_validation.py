@@ -10,7 +10,8 @@ from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.experiments.cross_validation import plan_folds
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PartitionError
-from fedbus.run_settings import WrongArgumentError, run_of_arguments, with_sources
+from fedbus.run_settings import WrongArgumentError, request_of
+from tests.run_options import run_in_python
 
 
 def visits(folder, patients=60, **options):
@@ -36,21 +37,21 @@ def visits(folder, patients=60, **options):
 def test_impossible_folds_are_refused(patients, user, folds, problem, tmp_path):
     sources = RunSources(users=visits(tmp_path, patients, user=user).folder / "users")
     with pytest.raises(PartitionError, match=problem):
-        plan_folds(RunFile(run_of_arguments(None, {}, None, None).config, sources), folds, tmp_path)
+        plan_folds(RunFile(run_in_python().config, sources), folds, tmp_path)
 
 
 def test_the_folder_of_prepared_data_stands_for_them(tmp_path):
     data = visits(tmp_path, 6, user="patient")
-    expected = with_sources({}, data, "model")
-    assert with_sources({}, str(data.folder), "model") == with_sources({}, data.folder / "users", "model") == expected
-    with pytest.raises(WrongArgumentError, match="a folder of prepared data"):
-        with_sources({}, tmp_path / "visits.csv", "model")
+    expected = request_of({}, data, "model")
+    assert request_of({}, str(data.folder), "model") == request_of({}, data.folder / "users", "model") == expected
+    with pytest.raises(WrongArgumentError, match="does not exist"):
+        request_of({}, tmp_path / "vists.csv", "model")
 
 
 @pytest.mark.large
 def test_labels_that_only_the_person_explains_are_guessed(tmp_path):
     data = visits(tmp_path, user="patient")
-    folds = plan_folds(run_of_arguments(None, {}, data, None), 5, tmp_path)
+    folds = plan_folds(run_in_python(data), 5, tmp_path)
     assert sorted(user for fold in folds for user in fold.held_out) == sorted(f"p{at}" for at in range(60))
     for run, held_out, _ in folds:
         training = load_dataset(run.sources.users)

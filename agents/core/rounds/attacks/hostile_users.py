@@ -57,12 +57,12 @@ def check_attack(config: RunConfig, spec: AttackSpec) -> None:
     if spec.kind in COMPARE_UPDATES and updates > MAX_COMPARED:
         raise AttackError(
             f"{spec.kind} compares the updates of a round, at most {MAX_COMPARED:,} and not {updates:,}",
-            hint="select fewer users with --fraction, or choose another attack: little-is-enough",
+            hint="select fewer users with `fraction`, or choose another attack: little-is-enough",
         )
     if spec.changes_updates and config.asynchronous is not None:
         raise AttackError(
             f"{spec.kind} replaces the updates of a round, and asynchronous runs mix those of several rounds",
-            hint="omit --buffer and --period, or choose label-flip or backdoor",
+            hint="omit `asynchronous.buffer` and `asynchronous.period_s`, or choose label-flip or backdoor",
         )
 
 

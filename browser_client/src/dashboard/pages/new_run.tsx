@@ -10,7 +10,8 @@ import { UploadedData, usePreparedData } from '../data/preparation';
 import { Banner, Card, Heading, Problem } from '../parts/elements';
 import { FoldingCard } from '../parts/folding_card';
 
-const form = record({ fields: list(FormField) });
+const recommendation = record({ path: text(), value: text(), benefit: text() });
+const form = record({ fields: list(FormField), recommended: list(recommendation) });
 const notice = record({ text: text(), is_warning: flag });
 const checkResult = record({ problems: named(text()), notices: list(notice), toml: text(), command: text() });
 const started = record({ run: text() });
@@ -54,11 +55,11 @@ export const knownSettings = (fields: readonly { readonly name: string }[], valu
   Object.fromEntries(fields.flatMap(({ name }) => (Object.hasOwn(values, name) ? [[name, values[name]!]] : [])));
 
 /**
- * Return a message for the field whose option and value it quotes, as in `--stop-at 80`, without the option. Returns an
+ * Return a message for the field whose label and value it quotes, as in `“Stop at” 80`, without the label. Returns an
  * empty text for any other message.
  */
-export const problemAt = (option: string, value: string, message: string): string =>
-  option !== '' && value !== '' && message.includes(`${option} ${value}`) ? message.replaceAll(`${option} `, '') : '';
+export const problemAt = (label: string, value: string, message: string): string =>
+  value !== '' && message.includes(`“${label}” ${value}`) ? message.replaceAll(`“${label}” `, '') : '';
 
 /**
  * `like` is the name of the run whose settings, data and model are the defaults. `data` is the id of uploaded data. At
@@ -90,19 +91,21 @@ export function NewRunPage({ like, data }: { like: string; data: string }): JSX.
       <Banner role="alert">{problem}</Banner>
       <ChooseData like={like} data={data} />
       {data !== '' && <UploadedData data={own} />}
-      {loaded !== null && <Form fields={loaded.fields} like={like} data={data} hasModel={hasModel} />}
+      {loaded !== null && <Form {...loaded} like={like} data={data} hasModel={hasModel} />}
     </>
   );
 }
 
 function Form(props: {
   fields: Form['fields'];
+  /** The values that `fedbus demo` chooses for the same data and model. */
+  recommended: Form['recommended'];
   like: string;
   data: string;
   /** False while a model for own data is being built, or if that failed. */
   hasModel: boolean;
 }): JSX.Element {
-  const { fields, like, data, hasModel } = props;
+  const { fields, recommended, like, data, hasModel } = props;
   const model = useModel();
   const basis = like || data;
   const [draft] = useState(() => loadDraft(basis));
@@ -155,8 +158,8 @@ function Form(props: {
     setBusy(false);
   };
   const problems = result?.problems ?? {};
-  const problemOf = ({ name, option, value }: FormField): string =>
-    problems[name] ?? problemAt(option, values[name] ?? value, problems[''] ?? problem);
+  const problemOf = ({ name, label, value }: FormField): string =>
+    problems[name] ?? problemAt(label, values[name] ?? value, problems[''] ?? problem);
   const row = (setting: FormField): JSX.Element => (
     <Field
       key={setting.name}
@@ -166,6 +169,11 @@ function Form(props: {
       onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
     />
   );
+  const recommend = (isWanted: boolean): void => {
+    const chosen = Object.fromEntries(recommended.map(({ path, value }) => [path, value]));
+    const others = Object.entries({ ...values, ...RESETS.strategy }).filter(([name]) => !(name in chosen));
+    setValues({ ...Object.fromEntries(others), ...(isWanted ? chosen : {}) });
+  };
   const main = fields.filter(({ name, more }) => !more && !MAIN_FIELDS.includes(name));
   const advanced = fields.filter(({ more }) => more);
   const hasProblem = (setting: FormField): boolean => problemOf(setting) !== '';
@@ -176,6 +184,24 @@ function Form(props: {
       <div>
         <Card title="Duration">
           <div class="fields">{fields.filter(({ name }) => MAIN_FIELDS.includes(name)).map(row)}</div>
+          {recommended.length > 0 && (
+            <div class="field">
+              <label class="check">
+                <input
+                  type="checkbox"
+                  checked={recommended.every(({ path, value }) => values[path] === value)}
+                  aria-describedby="about-recommended"
+                  onChange={(event) => recommend(event.currentTarget.checked)}
+                />{' '}
+                Train as fedbus demo does (recommended)
+              </label>
+              <small id="about-recommended">
+                {recommended
+                  .map(({ path, value, benefit }) => `${fields.find(({ name }) => name === path)?.label ?? path} “${value}” ${benefit}.`)
+                  .join(' ')}
+              </small>
+            </div>
+          )}
           {[...otherProblems.map(([, text]) => text), problem].map((text) => (
             <Problem key={text}>{text}</Problem>
           ))}

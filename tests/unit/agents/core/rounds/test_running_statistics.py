@@ -28,7 +28,7 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.data.dataset import load_dataset
-from fedbus.run_settings import run_of_arguments
+from tests.run_options import run_in_python
 
 CHANNELS = (8, 16, 32)
 STATISTICS = slice(-2 * sum(CHANNELS), None)
@@ -190,7 +190,7 @@ def test_a_run_says_at_its_start_if_statistics_cannot_be_right(
     folder: Path, settings: dict[str, Any], why: str
 ) -> None:
     for model, expected in ((folder, bool(why)), (None, False)):
-        notices = without_waiting(start_notices(run_of_arguments(None, settings, None, model)))
+        notices = without_waiting(start_notices(run_in_python(model=model, **settings)))
         assert [why in notice.text for notice in notices if "batch norms" in notice.text] == [True] * expected
 
 

@@ -19,10 +19,10 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting import parse_setting, setting
 from fedbus.agents.core.schemas.setting_list import all_settings, flat, nested
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, run_of
-from fedbus.agents.runtime.run_control.settings_form import as_command, as_file, fields, read_form
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.cli.options import given_settings, with_settings
-from fedbus.agents.tools.cli.run_options import run_of_command
+from fedbus.agents.tools.cli.run_options import prepare_in_terminal, request_of
+from fedbus.agents.tools.dashboard.settings_form import as_command, as_file, fields, read_form
 from fedbus.artifacts.manifest import HEAD_EPOCHS
 from tests.builders import run_started
 
@@ -137,7 +137,7 @@ def test_form_command_and_run_file_give_the_same_run() -> None:
     assert (run.config.training.personal, run.config.strategy_settings["tau"]) == (("head", "a b"), 0.1)
     assert run_of(tomllib.loads(as_file(run)), Path()) == run
     command, runs = typer.Typer(), []
-    command.command()(with_settings()(lambda **options: runs.append(run_of_command(options, None))))
+    command.command()(with_settings()(lambda **options: runs.append(prepare_in_terminal(request_of(options)))))
     options = as_command("", CHANGED).removeprefix("fedbus run start --start-round")
     assert CliRunner().invoke(command, options, catch_exceptions=False).exit_code == 0
     assert runs == [run]

@@ -10,12 +10,13 @@ import pytest
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_methods
+from fedbus.agents.core.schemas.setting_list import nested, tables_merged
 from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.tools.cli.demo import MOST_RECORDED_BYTES
-from fedbus.agents.tools.cli.demo_choices import ENCODING, demo_strategy, with_demo_choices
+from fedbus.agents.tools.starting.recommended import ENCODING, recommended_settings, recommended_strategy
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
 from tests.builders import config
 
@@ -117,7 +118,7 @@ def with_head(classes, features, **base):
 )
 def test_the_demo_chooses_it_for_heads_that_know_imagenet(tmp_path, manifest, expected):
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
-    assert demo_strategy(DEFAULT_USERS_DATA, tmp_path) == expected
+    assert recommended_strategy(DEFAULT_USERS_DATA, tmp_path) == expected
 
 
 @pytest.mark.parametrize(
@@ -134,7 +135,8 @@ def test_the_demo_adds_small_updates_and_cheap_copies_unless_told_otherwise(tmp_
     manifest = with_head(1000, 768)
     manifest.files[VIT_PREFIX] = manifest.files["step"]
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
-    assert with_demo_choices({**given, "sources": {"artifacts": tmp_path}}).get("training") == training
+    chosen = nested({path: value for path, value, _ in recommended_settings(given, tmp_path, tmp_path)})
+    assert tables_merged(given, chosen).get("training") == training
 
 
 def test_the_demo_records_all_updates_of_the_main_job():

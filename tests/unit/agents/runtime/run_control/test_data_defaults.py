@@ -51,7 +51,7 @@ def test_the_chosen_partition_is_possible(
 
 def test_the_choice_is_shown_with_its_options() -> None:
     assert str(UserExamples(3, 7, "by-user")) == (
-        "3 users with up to 7 examples each (--users 3 --examples 7 --partition by-user)"
+        "3 users with up to 7 examples each (`users=3` `examples_per_user=7` `sources.partition=by-user`)"
     )
 
 
@@ -63,5 +63,5 @@ def test_artifacts_that_fit_the_data_are_used_and_others_are_kept(tmp_path: Path
     shutil.copytree(DEFAULT_ARTIFACTS, tmp_path / "model")
     with pytest.raises(ExportError, match="has a model that does not fit") as refused:
         artifacts_for(tmp_path / "users", report=lines.append)
-    assert "--artifacts" in refused.value.hint
+    assert "`sources.artifacts`" in refused.value.hint
     assert lines == []

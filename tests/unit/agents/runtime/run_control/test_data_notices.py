@@ -13,16 +13,17 @@ from typer.testing import CliRunner
 
 import fedbus
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.spelling import as_options
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_file import objects_of, run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
-from fedbus.agents.runtime.run_control.settings_form import read_form
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.main import app
+from fedbus.agents.tools.dashboard.settings_form import read_form
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
@@ -30,7 +31,7 @@ from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write
 from fedbus.testing import START
 
 UNUSED = "The run uses 6 of the 30 training examples of mine"
-NOISE = "The run replaces 10% of the labels by wrong ones; --label-noise 0 (labelling.error_rate) keeps them."
+NOISE = "The run replaces 10% of the labels by wrong ones; `labelling.error_rate=0` keeps them."
 
 
 def said(**settings: Any) -> list[str]:
@@ -68,7 +69,7 @@ def site(own: Path, tmp_path: Path) -> str:
     ("labels", "owners", "chosen", "expected"),
     [
         ("ab" * 6, "", (3, 4, "iid"), None),
-        ("ab" * 6, "", (2, 2, "in-order"), "4 of the 12 training examples of rows; to use more, set --examples 6 "),
+        ("ab" * 6, "", (2, 2, "in-order"), "4 of the 12 training examples of rows; to use more, set --examples 6."),
         ("ab" * 6, "", (5, 2, "shards:2"), "10 of the 12 training examples of rows; to use more, change --users and"),
         ("aaaabc", "", (2, 2, "in-order"), "4 of the 6 training examples of rows, and none with the label b, c;"),
         ("aabbcc", "", (2, 3, "label-quantity:1"), "4 of the 6 training examples of rows, and none with the label c;"),
@@ -85,7 +86,7 @@ def test_unused_examples_and_classes_are_counted(
 ) -> None:
     sources = {"data": table(tmp_path, labels, owners), "partition": chosen[2]}
     lines = said(users=chosen[0], examples_per_user=chosen[1], sources=sources)
-    assert [f"The run uses {expected}" in line for line in lines] == ([True] if expected else [])
+    assert [f"The run uses {expected}" in as_options(line) for line in lines] == ([True] if expected else [])
 
 
 def test_rows_that_the_preparation_skipped_are_counted(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.runtime.run_control.run_setup import RunSources
-from fedbus.agents.runtime.run_control.settings_form import as_command, fields, read_form
+from fedbus.agents.tools.dashboard.settings_form import as_command, fields, read_form
 from tests.run_options import config_of_options
 
 OPTIONS: dict[str, Any] = {"users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
@@ -39,7 +39,7 @@ def chosen(config: RunConfig) -> tuple[str, int]:
             ("all", 3),
             "the model has a new head, so clients train on all images for 3 epo",
         ),
-        ("last-1", {"fresh_head": True}, ("all", 1), "the model has a new head, so clients train on all images (--"),
+        ("last-1", {"fresh_head": True}, ("all", 1), "the model has a new head, so clients train on all images (`"),
         ("full", {"own": True}, ("all", 1), "the model may not know these classes yet, so"),
         ("full", {"own": True, "suggested": "…", "train_on": "all"}, ("all", 1), "the model has random weights, so"),
         ("head", {"source": "a classifier"}, ("mismatched", 1), ""),

@@ -25,17 +25,17 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, merge_settings, run_of, settings_toml
 from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources, start_run
-from fedbus.agents.runtime.run_control.settings_form import as_command, read_form
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.main import app
+from fedbus.agents.tools.dashboard.settings_form import as_command, read_form
 from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.values import bucket_of
-from fedbus.run_settings import resolve_settings
 from fedbus.testing import START, simulate
 from tests.builders import run_started
+from tests.run_options import run_in_file
 
 PARAMETERS = 8_842
 """Trainable parameters of the bundled model."""
@@ -62,7 +62,7 @@ def test_a_sound_run_gets_its_terms_and_no_warning() -> None:
 def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
     run = run_of({"protection": {"epsilon": 8}}, Path()).config
     live, simulated = (str(protection_notices(run, 10, is_simulated=flag)) for flag in (False, True))
-    for part in ("The operator can unmask them", "--train-on all", "hostile client"):
+    for part in ("The operator can unmask them", "`training.train_on=all`", "hostile client"):
         assert part in live
         assert part not in simulated
     assert "Simulated noise, no protection" in simulated
@@ -73,7 +73,7 @@ def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
     [
         ({"noise": 0}, None, "Without noise there is no promise"),
         ({}, None, "too weak for a formal promise"),
-        ({"epsilon": 8, "delta": 0.001}, None, "use --delta 1e-04"),
+        ({"epsilon": 8, "delta": 0.001}, None, "use `protection.delta=1e-04`"),
         ({"epsilon": 9.5, "delta": 0.0005}, None, "Clients judge ε at δ = 1e-05. There it is 11."),
         ({"epsilon": 8, "noise": 1.1}, None, "stop after round 3 of 10"),
         ({"epsilon": 8}, {"epsilon": 8}, "the two have ε = 12.25"),
@@ -99,7 +99,7 @@ def test_thirty_users_have_no_useful_promise() -> None:
 
 def test_each_remedy_removes_the_warning() -> None:
     found = re.search(
-        r"Use (\d+) users, or --epsilon (\d+), or a model with ([\d,]+)", warnings_of(config(100, epsilon=1))
+        r"Use (\d+) users, or `protection.epsilon=(\d+)`, or a model with ([\d,]+)", warnings_of(config(100, epsilon=1))
     )
     assert found
     users, epsilon, parameters = (int(number.replace(",", "")) for number in found.groups())
@@ -170,7 +170,7 @@ def test_a_conflict_is_refused_before_the_data_are_read(command: str, option: st
 def test_a_run_file_keeps_the_protection(tmp_path: Path) -> None:
     run = config(epsilon=8, helpers=["own", "north"], delta=1e-7)
     (path := tmp_path / "run.toml").write_text(settings_toml(run))
-    assert resolve_settings(path).config == run
+    assert run_in_file(path).config == run
 
 
 @pytest.mark.parametrize(("field", "text"), [("enabled", "yes"), ("epsilon", "8"), ("min_users", "20")])

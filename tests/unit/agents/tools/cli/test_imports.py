@@ -39,8 +39,8 @@ def imported(folder: Path, *commands: str) -> dict[str, set[str]]:
     return {command: set(names) for command, names in zip(commands, lines, strict=True)}
 
 
-def test_the_version_costs_almost_nothing(tmp_path: Path) -> None:
-    assert not imported(tmp_path, "--version")["--version"] & (HEAVY | {"nats", "pydantic"})
+def test_the_version_and_the_help_cost_almost_nothing(tmp_path: Path) -> None:
+    assert not imported(tmp_path, "--version", "--help")["--help"] & (HEAVY | {"nats", "pydantic"})
 
 
 def test_what_only_asks_the_bus_loads_nothing_that_trains_serves_or_draws(tmp_path: Path) -> None:
@@ -50,7 +50,7 @@ def test_what_only_asks_the_bus_loads_nothing_that_trains_serves_or_draws(tmp_pa
 
 
 def test_not_even_all_of_them_together_load_a_runtime_or_a_web_server(tmp_path: Path) -> None:
-    assert not imported(tmp_path, "--help")["--help"] & {
+    assert not imported(tmp_path, "--help-all")["--help-all"] & {
         "matplotlib",
         "onnx",
         "onnxruntime",
@@ -64,7 +64,7 @@ def test_not_even_all_of_them_together_load_a_runtime_or_a_web_server(tmp_path: 
     ("words", "names"), [((), [name for those in COMMANDS.values() for name in those]), (("run",), RUN_COMMANDS)]
 )
 def test_every_command_is_listed_and_has_help(words: tuple[str, ...], names: Collection[str]) -> None:
-    listed = CliRunner().invoke(app, [*words, "--help"]).output
+    listed = CliRunner().invoke(app, [*words, "--help-all"]).output
     for name in names:
         assert f" {name} " in listed
         said = CliRunner().invoke(app, [*words, name, "--help"])

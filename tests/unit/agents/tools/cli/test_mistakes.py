@@ -35,7 +35,7 @@ MISTAKES = {
     "demo --clients native:1 --data none": "none",
     "demo --clients native:1 --users 1000 --images 1000": "examples",
     "demo --labeller microsoft/resnet-50": "did you mean model:microsoft/resnet-50?",
-    "run start --users 0": "'--users'",
+    "run start --users 0": "--users 0 needs a --site",
     "run start --name 'a b'": "'a b' cannot be a name",
     "run start --encoding int4": "unknown encoding 'int4'",
     "run start --strategy fedadm": "there is no strategy 'fedadm'",

@@ -19,19 +19,19 @@ from fedbus.agents.core.schemas.run_config import AsynchronousSpec, Steps
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_defaults import read_run_with_model
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.run_file import as_toml
-from fedbus.agents.runtime.run_control.settings_form import read_form
 from fedbus.agents.runtime.settings import variable
-from fedbus.agents.tools.cli.demo_choices import demo_strategy
 from fedbus.agents.tools.cli.main import app, main
 from fedbus.agents.tools.cli.options import given_settings
+from fedbus.agents.tools.dashboard.settings_form import read_form
+from fedbus.agents.tools.starting.recommended import recommended_strategy
 from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix, ClientMixError, parse_clients
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from tests.builders import run_started
-from tests.run_options import config_of_options
+from tests.run_options import config_of_options, run_in_file
 
 Fedbus = Callable[..., tuple[int, str, str]]
 
@@ -94,7 +94,7 @@ def test_a_quorum_is_a_share_or_a_count(quorum: float, fraction: float) -> None:
 @pytest.mark.parametrize("wrong", [{"quorum": 1.5}, {"quorum": 101}, {"labeller": "guess"}, {"train_on": "some"}])
 def test_options_that_typer_cannot_check_are_checked(wrong: dict[str, object]) -> None:
     options: dict[str, object] = {"users": 100, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0, **wrong}
-    with pytest.raises(typer.BadParameter):
+    with pytest.raises(WrongUsageError if "quorum" in wrong else typer.BadParameter):
         config_of_options(artifacts=ARTIFACTS, **options)
 
 
@@ -105,10 +105,10 @@ def test_the_options_of_an_asynchronous_run_are_in_its_config_and_its_run_file(t
     assert config.asynchronous == AsynchronousSpec(buffer=5, max_staleness=3)
     file = tmp_path / "run.toml"
     file.write_text(as_toml(run_started(config)))
-    assert read_run_with_model(file).config.asynchronous == config.asynchronous
+    assert run_in_file(file).config.asynchronous == config.asynchronous
     file.write_text("[asynchronous]\nbufer = 5\n")
     with pytest.raises(FedbusError, match=r"no setting asynchronous\.bufer"):
-        read_run_with_model(file)
+        run_in_file(file)
 
 
 def test_a_staleness_without_a_buffer_or_period_is_refused() -> None:
@@ -187,10 +187,10 @@ def test_the_kind_follows_from_the_artifacts_and_the_rest_from_the_kind(of_text:
 def test_a_file_of_settings_says_the_same_as_options(of_text: Path) -> None:
     path = of_text / "run.toml"
     path.write_text("[sources]\nartifacts = '.'\ndata = '.'\n[training]\nbatch_size = 3\n")
-    read = read_run_with_model(path).config
+    read = run_in_file(path).config
     assert (read.kind, read.steps, read.labelling.error_rate) == ("text", Steps("all", 3, 0), 0.0)
     path.write_text(as_toml(run_started(read)))
-    assert read_run_with_model(path).config == read
+    assert run_in_file(path).config == read
 
 
 def test_a_run_has_no_time_limit_unless_it_is_given() -> None:
@@ -278,12 +278,12 @@ def test_a_settings_file_with_an_older_model_keeps_it(tmp_path: Path) -> None:
     )
     path = tmp_path / "run.toml"
     path.write_text(as_toml(run_started(config)))
-    assert read_run_with_model(path).config == config
+    assert run_in_file(path).config == config
 
 
 def test_only_the_demo_of_the_bundled_model_stays_near_its_start(tmp_path: Path) -> None:
-    assert demo_strategy(DEFAULT_USERS_DATA, ARTIFACTS) == "anchored"
-    assert demo_strategy(DEFAULT_USERS_DATA, shutil.copytree(ARTIFACTS, tmp_path / "own")) is None
+    assert recommended_strategy(DEFAULT_USERS_DATA, ARTIFACTS) == "anchored"
+    assert recommended_strategy(DEFAULT_USERS_DATA, shutil.copytree(ARTIFACTS, tmp_path / "own")) is None
 
 
 def test_commands_python_and_the_form_have_the_same_defaults(fedbus: Fedbus, tmp_path: Path) -> None:
@@ -303,7 +303,7 @@ def test_the_folder_of_a_model_that_labels_is_stored_with_its_whole_path(
     options = {"artifacts": ARTIFACTS, "users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
     given = config_of_options(**options, labeller="model:here/model").labelling
     (tmp_path / "here" / "run.toml").write_text('[labelling]\nprovider = "model"\nmodel = "model"')
-    read = read_run_with_model(tmp_path / "here" / "run.toml").config.labelling
+    read = run_in_file(tmp_path / "here" / "run.toml").config.labelling
     assert [(spec.provider, spec.model) for spec in (given, read)] == [("model", str(tmp_path / "here" / "model"))] * 2
     assert config_of_options(**options, labeller="model:microsoft/resnet-50").labelling.model == "microsoft/resnet-50"
     for wrong in ("model", "model:", "openai:gpt"):

@@ -16,10 +16,12 @@ import fedbus
 from fedbus.agents.core.strategies import adaptive
 from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_defaults import DataModels, read_run_with_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments import planned_run
 from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, Sweep, read_sweep_file, sweep_of
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.agents.tools.starting.request import PreparationListener
+from tests.run_options import run_in_file
 
 BASE: dict[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 2}
 
@@ -111,14 +113,14 @@ def test_data_without_a_model_get_one_that_fits_once(tmp_path: Path):
     fedbus.prepare(tmp_path / "rows.csv", tmp_path / "data", held_out=0.2)
     said: list[str] = []
     content = {"rounds": 1, "sources": {"data": "data/users"}, "grid": {"training.epochs": [1, 2]}}
-    sweep = sweep_of(content, tmp_path, models=DataModels(said.append))
+    sweep = sweep_of(content, tmp_path, preparer=RunPreparer(PreparationListener(said.append)))
     assert {run.sources.artifacts for run in sweep.runs} == {tmp_path / "data/model"}
     assert [run.config.users * run.config.images_per_user <= 48 for run in sweep.runs] == [True, True]
     assert sum("Building a suggested one" in line for line in said) == 1
     assert sum("examples_per_user" in line for line in said) == 1
     # A run file with the same content gets the same model.
     (tmp_path / "run.toml").write_text('rounds = 1\nsources.data = "data/users"\n')
-    assert read_run_with_model(tmp_path / "run.toml").sources == sweep.runs[0].sources
+    assert run_in_file(tmp_path / "run.toml").sources == sweep.runs[0].sources
     with pytest.raises(RunFileError, match="the model takes"):
         sweep_of({**content, "sources": {"data": "data/users", "artifacts": str(DEFAULT_ARTIFACTS)}}, tmp_path)
 

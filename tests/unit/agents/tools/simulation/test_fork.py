@@ -12,7 +12,6 @@ import pytest
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.data_defaults import read_run_with_model
 from fedbus.agents.runtime.run_control.from_run import fork_of, stored_sources, successor_of
 from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, merge_settings, run_of
 from fedbus.agents.runtime.run_control.run_setup import start_run
@@ -20,6 +19,7 @@ from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete, simulate
+from tests.run_options import run_in_file
 from tests.small_data import sources
 from tests.verified import problems_of
 
@@ -113,7 +113,7 @@ def test_the_settings_file_of_a_fork_starts_the_same_run_again(run: SimulatedBus
     file.write_text(as_toml(fork.started))
     from fedbus.agents.runtime.run_control.run_setup import RunObjects
 
-    again = read_run_with_model(file)
+    again = run_in_file(file)
     assert isinstance(again.sources, RunObjects)
     started = complete(start_run(fork.bus, "again", again.config, again.sources))
     assert (started.forked_from, started.dataset) == (fork.started.forked_from, fork.started.dataset)

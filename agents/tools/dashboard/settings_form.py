@@ -33,6 +33,12 @@ from fedbus.agents.runtime.run_control.data_notices import unused_in
 from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, objects_of, run_of_choices, settings_toml
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.agents.tools.starting.recommended import Recommendation, recommended_settings
+from fedbus.agents.tools.starting.request import (
+    FORM,
+    RunRequest,
+)
 from fedbus.artifacts.manifest import MANIFEST_NAME as ARTIFACTS_MANIFEST
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
@@ -82,7 +88,7 @@ BEGINS_WITH = Field(
 )
 """The field that selects the model of another run from which a new one starts.
 
-It is not a setting, so ``read_form`` does not accept it. Its caller sets ``base_model`` of the argument ``like`` to the
+It is not a setting, so ``read_form`` ignores it. Its caller sets ``base_model`` of the argument ``basis`` to the
 selected model instead."""
 
 
@@ -105,27 +111,34 @@ class LabelledSources(RunSources):
     labeller: str = "truth"
 
 
-def fields(like: Basis = None) -> tuple[Field, ...]:
+def fields(basis: Basis = None) -> tuple[Field, ...]:
     """Return the fields in the order of the form, with their defaults.
 
     Raises:
-        DatasetError: ``like`` names a folder without a dataset.
+        DatasetError: ``basis`` names a folder without a dataset.
     """
     settings = [each for each in settings_with_options() if not each.why_no_form]
     settings.sort(key=lambda each: (not each.first_screen, each.first_screen))
-    if isinstance(like, RunStarted):
-        config = like.config.model_dump(mode="json")
+    if isinstance(basis, RunStarted):
+        config = basis.config.model_dump(mode="json")
         values = {**dict(flat(config)), **config}
         return tuple(_field(each, values) for each in settings if each.path not in PARTITION_PATHS)
-    if like is None:
+    if basis is None:
         return tuple(_field(each, {}) for each in settings)
-    manifest = manifest_in(like.users)
-    values = partition_for(manifest).by_path() | _option_defaults(like)
-    if isinstance(like, LabelledSources):
-        labelling = LabellingSpec.model_validate({"provider": like.labeller})
+    manifest = manifest_in(basis.users)
+    values = partition_for(manifest).by_path() | _option_defaults(basis)
+    if isinstance(basis, LabelledSources):
+        labelling = LabellingSpec.model_validate({"provider": basis.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
     has_copies = manifest.image is not None
     return tuple(_field(each, values) for each in settings if has_copies or each.path != "training.augmentations")
+
+
+def recommendations(basis: Basis) -> list[Recommendation]:
+    """Return the values that ``fedbus demo`` would choose for uploaded data and their model, which the form offers."""
+    if not isinstance(basis, RunSources) or not (basis.artifacts / ARTIFACTS_MANIFEST).is_file():
+        return []
+    return recommended_settings({}, basis.users, basis.artifacts)
 
 
 def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
@@ -176,18 +189,19 @@ def _option_defaults(sources: RunSources) -> dict[str, Any]:
     return {"labelling.error_rate": 0, "training.epochs": epochs}
 
 
-def read_form(texts: Mapping[str, str], like: Basis = None) -> FormResult:
+def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
     """Validate a form.
 
     Args:
         texts: the entered texts by field name. Missing fields have their default values.
     """
     try:
-        shown = fields(like)
-        if unknown := sorted(texts.keys() - {field.name for field in shown}):
+        shown = fields(basis)
+        known = (*shown, BEGINS_WITH) if isinstance(basis, RunStarted) else shown
+        if unknown := sorted(texts.keys() - {field.name for field in known}):
             return FormResult(None, {unknown[0]: "there is no such setting"})
         entered = _entered(shown, texts)
-        if isinstance(like, RunStarted):
+        if isinstance(basis, RunStarted):
             # Only changes count, because some of the earlier run's settings have to change with them. Entered settings
             # of a strategy always count, because they can be the same for another strategy.
             always = texts.keys() & {"strategy_settings"}
@@ -200,7 +214,7 @@ def read_form(texts: Mapping[str, str], like: Basis = None) -> FormResult:
                 choices = tables_merged(choices, _choice(field, text))
             except ValueError as error:
                 return FormResult(None, {field.name: str(error).replace(field.option, "this field")})
-        return FormResult(_run_of_form(choices, like or RunSources()))
+        return FormResult(_run_of_form(choices, basis or RunSources()))
     except PartitionError as error:
         return FormResult(None, {"users": error.message})
     except RunFileError as error:
@@ -210,14 +224,15 @@ def read_form(texts: Mapping[str, str], like: Basis = None) -> FormResult:
         return FormResult(None, {"": f"{error.message} ({error.hint})" if error.hint else error.message})
 
 
-def _run_of_form(choices: Settings, like: RunStarted | RunSources) -> RunFile:
+def _run_of_form(choices: Settings, basis: RunStarted | RunSources) -> RunFile:
     """Return the run with these settings, after a check that its data can be partitioned."""
-    if isinstance(like, RunStarted):
-        return run_of_choices({**choices, "objects": objects_of(like).model_dump()}, earlier=like.config)
-    run = run_of_choices(tables_merged(choices, {"sources": {"artifacts": like.artifacts, "data": like.users}}))
+    if isinstance(basis, RunStarted):
+        return run_of_choices({**choices, "objects": objects_of(basis).model_dump()}, earlier=basis.config)
+    settings = tables_merged(choices, {"sources": {"artifacts": basis.artifacts, "data": basis.users}})
+    run = RunPreparer().prepare(RunRequest(settings, FORM))
     config, scheme = run.config, choices["sources"]["partition"]
     # The run's notices reuse this result, so the gateway's event loop does not partition the data.
-    unused_in(like.users, UserExamples(config.users, config.images_per_user, scheme), config.seed)
+    unused_in(basis.users, UserExamples(config.users, config.images_per_user, scheme), config.seed)
     return run
 
 
@@ -280,25 +295,25 @@ def as_file(run: RunFile) -> str:
     return settings_toml(run.config, run.sources if isinstance(run.sources, RunObjects | RunSources) else None)
 
 
-def as_command(name: str, texts: Mapping[str, str], like: Basis = None) -> str:
+def as_command(name: str, texts: Mapping[str, str], basis: Basis = None) -> str:
     """Return the command that starts the same run.
 
-    If ``like`` is a run, the command reads the file run.toml, which must contain the text of ``as_file``.
+    If ``basis`` is a run, the command reads the file run.toml, which must contain the text of ``as_file``.
     """
     words = ["fedbus", "run", "start", "--start-round", *(["--name", name] if name else [])]
-    if isinstance(like, RunStarted):
+    if isinstance(basis, RunStarted):
         return shlex.join([*words, "--config", "run.toml"])
     defaults = {field.name: field.value for field in fields()}
-    if like is not None:
-        words += ["--data", str(like.users), "--artifacts", str(like.artifacts)]
+    if basis is not None:
+        words += ["--data", str(basis.users), "--artifacts", str(basis.artifacts)]
         # With --data, the command would choose a partition itself.
         defaults |= dict.fromkeys(PARTITION_PATHS, "") | {
-            path: str(value) for path, value in _option_defaults(like).items()
+            path: str(value) for path, value in _option_defaults(basis).items()
         }
         if texts.get("training.select") or texts.get("training.augmentations"):
             # These two can change the model's default of epochs.
             defaults["training.epochs"] = ""
-    for field, text in _entered(fields(like), texts).items():
+    for field, text in _entered(fields(basis), texts).items():
         setting = all_settings()[field.name]
         if text in ("", defaults[field.name]):
             continue

@@ -16,13 +16,13 @@ from typing import Literal
 from starlette.responses import FileResponse, PlainTextResponse, Response
 from starlette.types import Receive, Scope, Send
 
-from fedbus.agents.gateway.data_jobs import NICENESS
+from fedbus.agents.tools.dashboard.data_jobs import NICENESS
 from fedbus.bus.client import Bus
 from fedbus.bus.process.files import temporary_folder
 
 FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
 WRITER = "fedbus.agents.tools.cli.write_download"
-"""The program that writes the files. It is in a package that the gateway cannot import."""
+"""The program that writes the files."""
 REFUSED, UNKNOWN = 3, 4
 """Its exit codes for a file that it cannot write, and for an unknown run or round. It prints the reason."""
 WRITING_S = 300.0

@@ -16,10 +16,10 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from fedbus.agents.gateway.data_jobs import MODEL, PREPARED, SOURCE, SUMMARY_FILE
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.run_control.data_summary import DataSummary
-from fedbus.agents.runtime.run_control.settings_form import LabelledSources
+from fedbus.agents.tools.dashboard.data_jobs import MODEL, PREPARED, SOURCE, SUMMARY_FILE
+from fedbus.agents.tools.dashboard.settings_form import LabelledSources
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.problems import describe_error

@@ -11,12 +11,11 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, Response
 
-from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError, Entry
-from fedbus.agents.gateway.data_jobs import SUMMARY_FILE, UNLABELLED, DataJobs, Report
-from fedbus.agents.gateway.data_jobs import Request as JobRequest
 from fedbus.agents.gateway.request_body import Body, read_body, read_bytes
-from fedbus.agents.gateway.run_control import MayNotSteerError
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.tools.dashboard.data_folder import DataFolder, DataUnknownError, Entry
+from fedbus.agents.tools.dashboard.data_jobs import SUMMARY_FILE, UNLABELLED, DataJobs, JobRequest, JobStatus
+from fedbus.agents.tools.dashboard.run_control import MayNotSteerError
 from fedbus.artifacts.manifest import SUGGESTED, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
@@ -143,7 +142,7 @@ class DataControl:
         phase = "uploading" if not entry.is_complete else "over"
         if job is not None and not job.is_over and job.report.problem is None:
             phase = "waiting" if job.process is None else "preparing"
-        report = Report() if job is None else job.report
+        report = JobStatus() if job is None else job.report
         return {
             **entry.model_dump(mode="json"),
             "expires": self.folder.expiry(entry).isoformat(),

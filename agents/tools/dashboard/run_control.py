@@ -2,9 +2,6 @@
 
 A broker with roles does not let the gateway's own login publish the necessary events. So the gateway logs in as the
 operator.
-
-The requests go through ``fedbus.agents.runtime.run_control``, so the dashboard refuses the same ones as the command
-line.
 """
 
 from __future__ import annotations
@@ -19,23 +16,24 @@ from urllib.parse import urlsplit
 
 from pydantic import Field
 from starlette.requests import Request
-from starlette.responses import JSONResponse, PlainTextResponse, Response
+from starlette.responses import JSONResponse, Response
 
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
 from fedbus.agents.core.rounds.protection_notices import NoiseTooStrongError
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
+from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError
 from fedbus.agents.gateway.request_body import Body, OrderError, read_body
-from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.machine import is_loopback, network_addresses
 from fedbus.agents.runtime.run_control.from_run import check_held_back
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, RunUnknownError, find_models, find_run
-from fedbus.agents.runtime.run_control.settings_form import (
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_models, find_run
+from fedbus.agents.runtime.run_control.start_notices import start_notices
+from fedbus.agents.tools.dashboard.data_folder import DataFolder
+from fedbus.agents.tools.dashboard.settings_form import (
     BEGINS_WITH,
     MODELS,
     Basis,
@@ -44,16 +42,15 @@ from fedbus.agents.runtime.run_control.settings_form import (
     as_file,
     fields,
     read_form,
+    recommendations,
 )
-from fedbus.agents.runtime.run_control.start_notices import start_notices
-from fedbus.bus.broker.settings import BusSettings, inbox_prefix
+from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 
-Handler = Callable[[Request], Awaitable[Response]]
 INVITED_CLIENTS, INVITED_H = 20, 12
 """Number of devices and hours for which an invitation is valid: a class or a workshop, for one day."""
 
@@ -114,61 +111,49 @@ class RunControl:
         self._data = data
         self._password = driver.settings.operator_password
 
-    @property
-    def allowed(self) -> bool:
-        """True if the gateway can publish as the operator."""
-        return may_manage_runs(self._settings(), self._driver.settings)
-
     async def form(self, request: Request) -> Response:
         """Return the form's fields for a new run.
 
         With ``?like=RUN`` their defaults are the settings of that run, and with ``?data=ID`` they fit uploaded data.
         """
         like, data = (request.query_params.get(name, "") for name in ("like", "data"))
-        if data:
-            shown = await asyncio.to_thread(lambda: fields(self._data.sources(data)))
-        elif like:
-            started = await find_run(self._driver.bus, like)
-            criterion = started.config.criterion
-            name = metric_of(started.config.kind).name if criterion == Criterion() else criterion.name
-            shown = (replace(BEGINS_WITH, help=f"{BEGINS_WITH.help} The best is chosen by {name}."), *fields(started))
-        else:
-            shown = fields()
-        return JSONResponse({"fields": [asdict(field) for field in shown]})
+        basis = await self._basis(like, data, None)
+        shown, advice = await asyncio.to_thread(lambda: (fields(basis), recommendations(basis)))
+        if isinstance(basis, RunStarted):
+            criterion = basis.config.criterion
+            name = metric_of(basis.config.kind).name if criterion == Criterion() else criterion.name
+            shown = (replace(BEGINS_WITH, help=f"{BEGINS_WITH.help} The best is chosen by {name}."), *shown)
+        return JSONResponse({"fields": [*map(asdict, shown)], "recommended": [each._asdict() for each in advice]})
 
     async def check(self, request: Request) -> Response:
         """Return the problems and notices of a filled-in form, and the equivalent settings file and command."""
         new = await read_body(request, NewRun)
-        like = await self._like(new)
-        result = await self._read(new, like)
-        name_problem = self._problem_of_name(new.name)
+        basis = await self._basis(new.like, new.data, new.settings.get(BEGINS_WITH.name))
+        result = await self._read(new, basis)
+        problems = {name: as_labels(problem) for name, problem in result.problems.items()}
+        if name_problem := self._problem_of_name(new.name):
+            problems["name"] = name_problem
         return JSONResponse(
             {
-                "problems": {**result.problems, **({"name": name_problem} if name_problem else {})},
-                "notices": [notice._asdict() for notice in result.notices],
+                "problems": problems,
+                "notices": [{"text": as_labels(text), "is_warning": is_warning} for text, is_warning in result.notices],
                 "toml": as_file(result.run) if result.run else "",
-                "command": as_command(new.name, new.settings, like),
+                "command": as_command(new.name, new.settings, basis),
             }
         )
 
     async def start(self, request: Request) -> Response:
         """Start a run and its first round."""
         new = await read_body(request, NewRun)
-        run = valid_token(new.name or new_run_name())
-        like = await self._like(new)
-        result = await self._read(new, like)
-        if result.run is None:
+        name = valid_token(new.name or new_run_name())
+        result = await self._read(new, await self._basis(new.like, new.data, new.settings.get(BEGINS_WITH.name)))
+        if (run := result.run) is None:
             field, problem = next(iter(result.problems.items()))
             raise OrderError(f"{field}: {problem}" if field else problem, hint="correct it in the form")
-        settings = result.run
-
-        async def begin(bus: Bus) -> None:
-            await begin_run(bus, run, settings.config, settings.sources)
-            await bus.publish(RoundStarted(run=run, round=1))
-
+        work = self._as_operator(lambda bus: begin_run(bus, name, run.config, run.sources, first_round=True))
         # This reads and hashes data and model. A separate event loop in a thread keeps the gateway responsive.
-        await asyncio.to_thread(asyncio.run, self._as_operator(begin))
-        return JSONResponse({"run": run}, 201)
+        await asyncio.to_thread(asyncio.run, work)
+        return JSONResponse({"run": name}, 201)
 
     async def start_round(self, request: Request) -> Response:
         """Request a round. It begins when the previous round has ended."""
@@ -204,24 +189,22 @@ class RunControl:
             return error.hint
         return "a run with this name exists" if name in self._driver.runs else ""
 
-    async def _like(self, new: NewRun) -> Basis:
-        """Return the ``run.started`` event of the run that the form is based on, or the folders of uploaded data.
+    async def _basis(self, earlier_run: str, upload: str, chosen: str | None) -> Basis:
+        """Return what gives a form its data, model and defaults: an upload, else an earlier run, else the sample.
 
-        Return None if the form is based on neither.
-
-        If the form chooses another initial model, the result names it as the base model. The choice is removed from the
-        form's settings, because it is not a setting of the run.
+        Args:
+            chosen: the text of the field ``BEGINS_WITH``. The result has this model of the earlier run as its base.
 
         Raises:
-            FedbusError: the other run or the data cannot be found.
-            OrderError: the form's choice of an initial model is unknown.
+            FedbusError: the earlier run or the upload cannot be found.
+            OrderError: the choice is unknown.
             ModelUnknownError: the choice is the best model, but no model of the run was evaluated.
         """
-        if new.data:
-            return await asyncio.to_thread(self._data.sources, new.data)
-        if not new.like:
+        if upload:
+            return await asyncio.to_thread(self._data.sources, upload)
+        if not earlier_run:
             return None
-        started, chosen = await find_run(self._driver.bus, new.like), new.settings.pop(BEGINS_WITH.name, None)
+        started = await find_run(self._driver.bus, earlier_run)
         if chosen is None:
             return started
         if chosen not in MODELS:
@@ -229,25 +212,22 @@ class RunControl:
         available = await find_models(self._driver.bus, started)
         return started.model_copy(update={"base_model": available.models[available.pick(MODELS[chosen])]})
 
-    async def _read(self, new: NewRun, like: Basis) -> FormResult:
-        result = await asyncio.to_thread(read_form, new.settings, like)
+    async def _read(self, new: NewRun, basis: Basis) -> FormResult:
+        result = await asyncio.to_thread(read_form, new.settings, basis)
         if result.run is None:
             return result
         try:
-            if isinstance(like, RunStarted):
-                await check_held_back(self._driver.bus, like, like.base_model, result.run.config)
+            if isinstance(basis, RunStarted):
+                await check_held_back(self._driver.bus, basis, basis.base_model, result.run.config)
             objects, limit = self._driver.bus.objects, self._driver.settings.max_upload_bytes
             return FormResult(result.run, notices=await start_notices(result.run, objects, max_upload=limit))
         except (RunFileError, ProtectionConflictError, NoiseTooStrongError) as error:
             return FormResult(None, {"": f"{error.message} ({error.hint})"})
 
-    def _settings(self) -> BusSettings:
-        return self._driver.bus.connection.settings
-
     async def _as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
-        if not self.allowed:
+        settings = self._driver.bus.connection.settings
+        if not self._driver.settings.may_manage_runs(settings):
             raise MayNotSteerError
-        settings = self._settings()
         if self._password is not None:
             login: Mapping[str, object] = {
                 "user": OPERATOR,
@@ -257,25 +237,6 @@ class RunControl:
             settings = settings.model_copy(update=login)
         async with Bus.connect(settings, name="dashboard", wait_s=CONNECT_S) as bus:
             return await work(bus)
-
-
-def reporting_errors(handler: Handler) -> Handler:
-    """Wrap a handler so that a ``FedbusError`` becomes a response with its message and code."""
-
-    async def handled(request: Request) -> Response:
-        try:
-            return await handler(request)
-        except FedbusError as error:
-            hint = f" ({error.hint})" if error.hint else ""
-            status = 404 if isinstance(error, RunUnknownError | DataUnknownError) else 400
-            return PlainTextResponse(f"{error.message}{hint} [{error.code}]\n", status)
-
-    return handled
-
-
-def may_manage_runs(broker: BusSettings, gateway: GatewaySettings) -> bool:
-    """Return whether a gateway can publish as the operator: it has the login, or the broker has no roles."""
-    return gateway.operator_password is not None or (broker.user in (None, OPERATOR) and broker.creds is None)
 
 
 def reachable(address: str, listens_on: str) -> str:

@@ -1,6 +1,6 @@
 """Prepare uploaded data in processes beside the gateway, one upload at a time.
 
-A process gets a ``Request``, answers with ``Report`` lines, and writes its results into the folder of the upload.
+A process gets a ``JobRequest``, answers with ``JobStatus`` lines, and writes its results into the folder of the upload.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ LONGEST_S = 3_600.0
 """Seconds after which a preparation is stopped. One of a hundred thousand photos takes some minutes."""
 MAX_LINE = 1 << 20
 """Maximum bytes of one report of the process."""
-PREPARE, LABEL = "fedbus.agents.gateway.data_worker", "fedbus.agents.tools.cli.label_upload"
-"""Programs that prepare data and label held-out photos. The second is in a package that the gateway cannot import."""
+PREPARE, LABEL = "fedbus.agents.tools.dashboard.data_worker", "fedbus.agents.tools.dashboard.label_upload"
+"""Programs that prepare data and label held-out photos."""
 NICENESS = 10
 """How far their priority is below that of the gateway. Gateway and clients have deadlines, and go first."""
 _SECRETS = ("FEDBUS_", "NATS_", "OPENAI_", "OTEL_")
@@ -54,7 +54,7 @@ class Problem(Frozen):
     command: str = ""
 
 
-class Report(Frozen):
+class JobStatus(Frozen):
     """A line from the process: progress, or the problem that ended the preparation or the model.
 
     Attributes:
@@ -70,7 +70,7 @@ class Report(Frozen):
     problem: Problem | None = None
 
 
-class Request(Frozen):
+class JobRequest(Frozen):
     """What the process gets on its standard input: the upload's folder, its name, and the options to read it."""
 
     folder: Path
@@ -89,8 +89,8 @@ class Job:
     """
 
     id: str
-    request: Request
-    report: Report = field(default_factory=Report)
+    request: JobRequest
+    report: JobStatus = field(default_factory=JobStatus)
     is_over: bool = False
     is_stopped: bool = False
     process: asyncio.subprocess.Process | None = None
@@ -104,7 +104,7 @@ class DataJobs:
         """The latest job of each upload, in the order in which they run."""
         self._added = asyncio.Event()
 
-    async def add(self, id: str, request: Request) -> None:
+    async def add(self, id: str, request: JobRequest) -> None:
         """Add a job. It replaces an earlier one for the same upload, which is stopped."""
         await self.stop(id)
         self._jobs[id] = Job(id, request)
@@ -176,7 +176,7 @@ async def _run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> No
             await process.stdin.drain()
         async for line in process.stdout:
             try:
-                job.report = Report.model_validate_json(line)
+                job.report = JobStatus.model_validate_json(line)
             except ValidationError:
                 log.warning("a preparation reported something unknown: %s", line[:200])
         code = await process.wait()
@@ -195,5 +195,5 @@ async def _run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> No
         )
 
 
-def _failed(message: str, *, is_prepared: bool = False) -> Report:
-    return Report(is_prepared=is_prepared, problem=Problem(code="preparation_failed", message=message))
+def _failed(message: str, *, is_prepared: bool = False) -> JobStatus:
+    return JobStatus(is_prepared=is_prepared, problem=Problem(code="preparation_failed", message=message))

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.gateway.data_folder import DataFolder, DataUnknownError, UploadError, UploadsUnavailableError
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.tools.dashboard.data_folder import DataFolder, DataUnknownError, UploadError, UploadsUnavailableError
 
 
 def folder_in(path: Path, **settings: object) -> DataFolder:

@@ -1,40 +1,46 @@
-"""The process that prepares uploaded data: ``python -m fedbus.agents.gateway.data_worker``.
+"""The process that prepares uploaded data: ``python -m fedbus.agents.tools.dashboard.data_worker``.
 
-It reads a ``Request`` from its standard input, and writes ``Report`` lines to its standard output. Results are files in
-the upload's folder. A separate process keeps the gateway responsive, and a file that fills the memory ends only it.
+It reads a ``JobRequest`` from its standard input, and writes ``JobStatus`` lines to its standard output. Results are
+files in the upload's folder. A separate process keeps the gateway responsive, and a file that fills the memory ends
+only it.
 
 For photos, it also chooses the model and the labeller of their runs.
 """
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import shlex
 import shutil
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
-from fedbus.agents.gateway.data_jobs import (
+from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
+from fedbus.agents.runtime.run_control.data_summary import SHOWN_COLUMNS, SMALL, PhotoChoices, summarise
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.agents.tools.dashboard.data_jobs import (
     MODEL,
     PREPARED,
     SOURCE,
     SUMMARY_FILE,
     UNLABELLED,
+    JobRequest,
+    JobStatus,
     Problem,
-    Report,
-    Request,
 )
-from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.runtime.run_control.data_summary import SHOWN_COLUMNS, SMALL, PhotoChoices, summarise
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
+from fedbus.agents.tools.starting.raw_sources import photo_classes, prepare_raw
+from fedbus.agents.tools.starting.request import (
+    PreparationListener,
+)
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.suggested_build import build_command
@@ -42,16 +48,15 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.garbage import collect_rarely
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.class_names import labels_in
 from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.formats.archives import content_of, is_archive, unpack
 from fedbus.data.formats.part_names import TRAIN
 from fedbus.data.formats.table_files import has_table, read_table
-from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions, options_of
+from fedbus.data.preparing.options import Preparation, SourceOptions, options_of
 from fedbus.data.preparing.parts import read_json_parts
-from fedbus.data.preparing.sources import read_source
 from fedbus.data.wording import Progress
 
+T = TypeVar("T")
 UNPACKED = "unpacked"
 """Folder of the files of a ZIP archive, until all of them are unpacked."""
 REPORT_S = 0.2
@@ -65,26 +70,57 @@ _CLASSIFIER = "model:"
 _HUB_NAME = re.compile(r"\w[\w.-]*(/\w[\w.-]*)?")
 
 
-def serve(work: Callable[[Request, Callable[[Report], None]], None]) -> None:
+class UploadListener(PreparationListener):
+    """Reports progress to the gateway. ``model`` is the name of the model that is built, or that labels."""
+
+    def __init__(self, report: Callable[[JobStatus], None], model: str | None = None) -> None:
+        super().__init__()
+        self._report, self._model, self._last = report, model, 0.0
+
+    def progress(self, stage: str, done: int, total: int | None) -> None:
+        """Report a count, unless the last report is recent."""
+        if done == total or time.monotonic() > self._last + REPORT_S:
+            self._last = time.monotonic()
+            self._report(JobStatus(stage=stage, done=done, total=total))
+
+    def building(self) -> AbstractContextManager[Callable[[str], None]]:
+        """Report each stage of the build."""
+        return nullcontext(
+            lambda text: self._report(JobStatus(stage=f"downloading and building {self._model}: {text}"))
+        )
+
+    def reading(self, preparation: Preparation) -> AbstractContextManager[Progress]:
+        """Report the counts of each step."""
+        return nullcontext(self.progress)
+
+    def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
+        """Report the count of labelled photos."""
+        stage = f"labelling with {self._model}"
+        return asyncio.run(
+            work(lambda done, total: self._report(JobStatus(is_prepared=True, stage=stage, done=done, total=total)))
+        )
+
+
+def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> None:
     """Do the work for the request on the standard input, and report its progress and its errors."""
     collect_rarely()
     # Libraries may print. Only reports may reach the gateway.
     reports = os.fdopen(os.dup(1), "w", encoding="utf-8")
     os.dup2(2, 1)
 
-    def report(content: Report) -> None:
+    def report(content: JobStatus) -> None:
         # If the gateway has ended, this fails and ends the process.
         reports.write(f"{content.model_dump_json()}\n")
         reports.flush()
 
-    request = Request.model_validate_json(sys.stdin.readline())
+    request = JobRequest.model_validate_json(sys.stdin.readline())
     try:
         work(request, report)
     except FedbusError as error:
-        report(Report(problem=problem_of(error, request)))
+        report(JobStatus(problem=problem_of(error, request)))
 
 
-def prepare(request: Request, report: Callable[[Report], None]) -> None:
+def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     """Prepare the data as two datasets, write their summary, and build a model for them.
 
     Raises:
@@ -95,27 +131,16 @@ def prepare(request: Request, report: Callable[[Report], None]) -> None:
     out = request.folder / PREPARED
     for name in (SUMMARY_FILE, MODEL, UNLABELLED):
         (request.folder / name).unlink(missing_ok=True)
-    last = 0.0
-
-    def progress(stage: str, done: int, total: int | None) -> None:
-        nonlocal last
-        if done == total or time.monotonic() > last + REPORT_S:
-            last = time.monotonic()
-            report(Report(stage=stage, done=done, total=total))
-
-    source, left_out = _source(request.folder, progress)
-    report(Report(stage="reading the files"))
-    photos, pretrained = _choose_for_photos(source, options, chosen, stage=lambda text: report(Report(stage=text)))
-    preparation = Preparation(
-        source,
-        out,
-        model=pretrained,
-        default_share=HELD_OUT_SHARE,
-        name=request.name,
-        for_new_model=pretrained is None,
-        **vars(options),
-    )
-    prepared = prepare_data(preparation, progress=progress)
+    source, left_out = _source(request.folder, UploadListener(report).progress)
+    report(JobStatus(stage="reading the files"))
+    photos = None if (classes := photo_classes(source, options)) is None else choose(classes, chosen)
+    model = None if photos is None or photos.model == SMALL else photos.model
+    preparation = Preparation(source, out, name=request.name, **vars(options))
+    try:
+        has_labels = photos is None or photos.labeller == TRUTH
+        prepared, pretrained = prepare_raw(preparation, model, UploadListener(report, model), has_labels=has_labels)
+    except ExportError as error:
+        raise (error if photos is None else asking_again(error, MODEL_OPTION, photos.models)) from None
     users, held_out = prepared.datasets
     notes = [_without_folder(note, request) for note in prepared.notes]
     notes += [f"{name} in the archive is a link, which was left out" for name in left_out]
@@ -135,20 +160,20 @@ def prepare(request: Request, report: Callable[[Report], None]) -> None:
         _choose_model(prepared.folders[0], request, report)
     elif not (request.folder / UNLABELLED).exists():
         # Otherwise, the process that labels the held-out photos reports this.
-        report(Report(is_prepared=True))
+        report(JobStatus(is_prepared=True))
 
 
-def _choose_model(dataset: Path, request: Request, report: Callable[[Report], None]) -> None:
+def _choose_model(dataset: Path, request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     """Link the model for the dataset in the upload's folder, or report why there is none.
 
     It is the default model, that of an earlier preparation or a new one.
     """
-    report(Report(is_prepared=True, stage="choosing a model"))
+    report(JobStatus(is_prepared=True, stage="choosing a model"))
     try:
         artifacts = artifacts_for(
             dataset,
             report=lambda line: None,
-            stage=lambda text: report(Report(is_prepared=True, stage=f"building a model: {text}")),
+            stage=lambda text: report(JobStatus(is_prepared=True, stage=f"building a model: {text}")),
         )
     except FedbusError as error:
         command = build_command(dataset, dataset.parent / MODEL)
@@ -156,7 +181,7 @@ def _choose_model(dataset: Path, request: Request, report: Callable[[Report], No
             # PyTorch is installed, so only a model of the operator's choice can help.
             own = ["fedbus", "artifacts", "build", "--model", "FILE.py:FUNCTION", "--train", "full"]
             command = shlex.join([*own, "-o", str(dataset.parent / MODEL)])
-        report(Report(is_prepared=True, problem=problem_of(error, request).model_copy(update={"command": command})))
+        report(JobStatus(is_prepared=True, problem=problem_of(error, request).model_copy(update={"command": command})))
     else:
         (request.folder / MODEL).symlink_to(artifacts)
 
@@ -177,14 +202,14 @@ def _read_options(options: Mapping[str, Any]) -> SourceOptions:
         raise PreparationError(describe_error(error)) from None
 
 
-def problem_of(error: FedbusError, request: Request) -> Problem:
+def problem_of(error: FedbusError, request: JobRequest) -> Problem:
     """Return an error in the form in which the dashboard gets it."""
     question = {"option": error.option, "choices": error.choices} if isinstance(error, QuestionError) else {}
     message, hint = (_without_folder(text, request) for text in (error.message, error.hint))
     return Problem.model_validate({"code": error.code, "message": message, "hint": hint, **question})
 
 
-def _without_folder(text: str, request: Request) -> str:
+def _without_folder(text: str, request: JobRequest) -> str:
     """Replace paths on the gateway's machine by those on the uploader's device."""
     source = str(request.folder / SOURCE)
     return text.replace(f"{source}/", "").replace(source, request.name)
@@ -205,43 +230,6 @@ def _source(folder: Path, progress: Progress) -> tuple[Path, tuple[str, ...]]:
     shutil.rmtree(folder / SOURCE)
     unpacked.rename(folder / SOURCE)
     return content_of(folder / SOURCE), result.left_out
-
-
-def _choose_for_photos(
-    source: Path, options: SourceOptions, chosen: Mapping[str, str], *, stage: Callable[[str], None]
-) -> tuple[PhotoChoices | None, Path | None]:
-    """Return the model and the labeller for photos, and the artifacts of the model if it is a pretrained one.
-
-    The model gets a new head for the classes of the photos' folders if these are the labels. Otherwise, it keeps its
-    own classes.
-
-    Args:
-        source: the uploaded files. Both results are None if they are something else than photos.
-        options: how the files are read.
-        chosen: the values of ``MODEL_OPTION`` and ``LABELLER_OPTION``. Empty ones have defaults that suit the photos.
-        stage: called with a short text before each slow part of a build.
-
-    Raises:
-        QuestionError: a choice is impossible, or the model cannot be loaded or built.
-        FedbusError: the files cannot be read.
-    """
-    read = read_source(source, options) if source.is_dir() else None
-    if not isinstance(read, list):
-        return None, None
-    classes = labels_in(read)
-    # A model cannot learn to tell a single class from others.
-    photos = choose(classes if len(classes) > 1 else (), chosen)
-    if photos.model == SMALL:
-        return photos, None
-    try:
-        artifacts = pretrained_artifacts(
-            photos.model,
-            classes if photos.labeller == TRUTH else None,
-            stage=lambda text: stage(f"downloading and building {photos.model}: {text}"),
-        )
-    except ExportError as error:
-        raise asking_again(error, MODEL_OPTION, photos.models) from None
-    return photos, artifacts
 
 
 def choose(classes: Sequence[str], chosen: Mapping[str, str]) -> PhotoChoices:

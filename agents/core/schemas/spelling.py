@@ -1,0 +1,36 @@
+"""Spell the settings that a message names as its reader writes them: as keys, as options or as labels of a form.
+
+Errors and notices name a setting by its key in backticks, with or without a value: "use `training.train_on=all`".
+Readers of run files and Python programs get this text unchanged. The reasons in events name options.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Container
+
+from fedbus.agents.core.schemas.setting_list import Setting, settings_with_options
+
+MENTION = re.compile(r"`([a-z_.]+)(?:=([^`]*))?`")
+
+
+def as_options(text: str, available: Container[str] | None = None) -> str:
+    """Return a message for a command: "use --train-on all". A setting whose option is not available keeps its key."""
+    return _respelled(text, lambda setting: setting.option if available is None or setting.option in available else "")
+
+
+def as_labels(text: str) -> str:
+    """Return a message for the dashboard's form: "use “Train on” all"."""
+    return _respelled(text, lambda setting: setting.option if setting.why_no_form else f"“{setting.label}”")
+
+
+def _respelled(text: str, name_of: Callable[[Setting], str]) -> str:
+    settings = {setting.key: setting for setting in settings_with_options()}
+
+    def spell(mention: re.Match[str]) -> str:
+        key, value = mention.groups()
+        if key not in settings or not (name := name_of(settings[key])):
+            return mention[0]
+        return name if value is None or settings[key].value_type is bool else f"{name} {value}"
+
+    return MENTION.sub(spell, text)

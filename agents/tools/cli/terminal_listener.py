@@ -1,0 +1,91 @@
+"""Print what the preparation of a run does, with progress bars."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+import typer
+
+from fedbus.agents.runtime.run_control.data_preparation import PreparedData
+from fedbus.agents.tools.cli.command_groups import spelled
+from fedbus.agents.tools.cli.console import errors, print_notice
+from fedbus.agents.tools.cli.data_messages import (
+    prepare_command,
+    print_line,
+    print_prepared,
+    print_summary,
+    progress_of_steps,
+)
+from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
+from fedbus.agents.tools.cli.progress_bar import stages
+from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.bus.errors import FedbusError
+from fedbus.data.dataset import HELD_OUT, USERS
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation
+from fedbus.data.wording import Progress
+
+T = TypeVar("T")
+_BY_HAND_ADVICE = f"add the option to this command, and use `sources.data=DIR/{USERS}`:"
+
+
+class TerminalListener(PreparationListener):
+    """The listener of commands. ``say`` prints its notes."""
+
+    def __init__(self, say: Callable[[str], None] = print_line) -> None:
+        super().__init__(lambda line: say(spelled(line)))
+
+    def warn(self, line: str) -> None:
+        """Print a line in yellow."""
+        print_notice(spelled(line))
+
+    def building(self) -> AbstractContextManager[Callable[[str], None]]:
+        """Show each stage beside a spinner."""
+        return stages()
+
+    @contextmanager
+    def reading(self, preparation: Preparation) -> Iterator[Progress]:
+        """Show a bar for each step. If a hint names an option of ``data prepare``, add that command."""
+        try:
+            with progress_of_steps() as show:
+                yield show
+        except FedbusError as error:
+            if re.search(r"(^| )--\w", error.hint) and "fedbus " not in error.hint:
+                error.hint += f"; {_BY_HAND_ADVICE} {_command_by_hand(preparation)}"
+            raise
+
+    def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
+        """Print the datasets, and how to change what is held out if a note is about that."""
+        notes = [note for note in data.notes if "--split" in note or "--user " in note]
+        if has_labels:
+            print_prepared(data)
+        else:
+            for manifest, folder in zip(data.manifests, data.folders, strict=True):
+                print_summary(manifest, folder, with_labels=False)
+            for note in notes:
+                print_line(note)
+        if notes:
+            self.note(f"To change what is held out, {_BY_HAND_ADVICE}")
+            self.note(f"  {_command_by_hand(preparation)}")
+
+    def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
+        """Show a bar. Raise ``typer.Exit`` after Ctrl-C."""
+        # An image classifier may have to be downloaded first.
+        with progress_of_steps(at_first="starting the labeller") as show:
+            result = asyncio.run(until_interrupted(work(partial(show, f"labelling {HELD_OUT}"))))
+        if result is None:
+            errors.print("interrupted; all labels so far are kept. Type the same command to continue", soft_wrap=True)
+            raise typer.Exit(INTERRUPTED)
+        return result
+
+
+def _command_by_hand(preparation: Preparation) -> str:
+    for_new_model = preparation.for_new_model and Path(str(preparation.source)).is_dir()
+    held_out = preparation.held_out or HELD_OUT_SHARE
+    return prepare_command(replace(preparation, out=Path("DIR"), held_out=held_out, for_new_model=for_new_model))

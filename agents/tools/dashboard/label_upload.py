@@ -1,0 +1,42 @@
+"""The process that labels held-out photos of an upload: ``python -m fedbus.agents.tools.dashboard.label_upload``.
+
+The gateway starts it after ``fedbus.agents.tools.dashboard.data_worker``, with the same messages. It may have the key
+of an API, so it reads only the prepared dataset, and no uploaded file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.run_control.data_summary import DataSummary
+from fedbus.agents.tools.dashboard.data_jobs import PREPARED, SUMMARY_FILE, UNLABELLED, JobRequest, JobStatus
+from fedbus.agents.tools.dashboard.data_worker import LABELLER_OPTION, UploadListener, asking_again, problem_of, serve
+from fedbus.agents.tools.starting.raw_sources import label_held_out
+from fedbus.bus.errors import FedbusError
+from fedbus.data.dataset import HELD_OUT
+
+_KEY_BELONGS = " where you start fedbus up or the gateway, or choose another model for the labels"
+"""End of the hint for a missing API key."""
+
+
+def label(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
+    """Label the held-out photos with the labeller of the run. Photos without a usable answer are removed."""
+    photos = DataSummary.model_validate_json((request.folder / SUMMARY_FILE).read_bytes()).photos
+    assert photos is not None
+    spec = LabellingSpec.model_validate({"provider": photos.labeller})
+    report(JobStatus(is_prepared=True, stage=f"loading {spec.model}"))
+    try:
+        if spec.provider == "openai":
+            LabellerSettings().api_key(other_labeller=_KEY_BELONGS)
+        label_held_out(request.folder / PREPARED / HELD_OUT, spec, UploadListener(report, spec.model))
+    except FedbusError as error:
+        question = asking_again(error, LABELLER_OPTION, photos.labellers)
+        report(JobStatus(is_prepared=True, problem=problem_of(question, request)))
+    else:
+        (request.folder / UNLABELLED).unlink()
+
+
+if __name__ == "__main__":
+    serve(label)

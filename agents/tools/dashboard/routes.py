@@ -1,0 +1,64 @@
+"""List the dashboard's paths, each with the role that it needs."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+
+from starlette.routing import BaseRoute, Route, request_response
+
+from fedbus.agents.core.client_protocol.access import Required
+from fedbus.agents.core.schemas.spelling import as_labels
+from fedbus.agents.gateway.access import aborted_with_token
+from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.request_body import Handler, reporting_errors
+from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
+from fedbus.agents.tools.dashboard.data_control import DataControl
+from fedbus.agents.tools.dashboard.data_folder import DataUnknownError
+from fedbus.agents.tools.dashboard.downloads import Downloads, FileName
+from fedbus.agents.tools.dashboard.privacy_audits import PrivacyAudits
+from fedbus.agents.tools.dashboard.run_control import RunControl
+from fedbus.agents.tools.dashboard.run_photos import RunPhotos
+
+
+@asynccontextmanager
+async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncIterator[list[BaseRoute]]:
+    """Yield the dashboard's routes and the gateway's own. Uploaded data are prepared until the block ends."""
+    data = DataControl(driver.settings, may_manage_runs=driver.settings.may_manage_runs(driver.bus.connection.settings))
+    runs, downloads, guard = RunControl(driver, data.folder), Downloads(driver.bus), driver.access.guard
+
+    def route(method: str, path: str, handler: Handler, role: Required = "admin", *, one_run: bool = False) -> Route:
+        endpoint = reporting_errors(handler, not_found=(RunUnknownError, DataUnknownError), spell=as_labels)
+        return Route(path, guard(role, request_response(endpoint), one_run=one_run), methods=[method])
+
+    def download(role: Required, name: FileName, folder: str = "/runs/{run}") -> Route:
+        # A token for one run is public, so it may not start processes.
+        return Route(f"{folder}/{name}", guard(role, aborted_with_token(partial(downloads.serve, name))))
+
+    async with data.running():
+        yield [
+            route("GET", "/runs/new", runs.form),
+            route("POST", "/runs/check", runs.check),
+            route("POST", "/runs", runs.start),
+            route("POST", "/runs/{run}/rounds", runs.start_round),
+            route("POST", "/runs/{run}/cancel", runs.cancel),
+            route("POST", "/invitations", runs.invite),
+            route("GET", "/data", data.listing),
+            route("POST", "/data", data.begin),
+            route("GET", "/data/{id}", data.state),
+            route("GET", "/data/{id}/summary", data.summary),
+            route("POST", "/data/{id}/files", data.receive),
+            route("POST", "/data/{id}/prepare", data.prepare),
+            route("POST", "/data/{id}/delete", data.delete),
+            route("GET", "/runs/{run}/rounds/{round:int}/users/{user}/audit", PrivacyAudits(driver.bus), "train"),
+            route("GET", "/runs/{run}/photos", RunPhotos(driver.bus), "train", one_run=True),
+            download("train", "model.zip", "/runs/{run}/rounds/{round:int}"),
+            download("watch", "rounds.csv"),
+            download("watch", "report.html"),
+            download("train", "report-with-photos.html"),
+            # Earlier names of paths above, for dashboards that were opened before an upgrade.
+            route("GET", "/form", runs.form),
+            route("POST", "/runs/{run}/end", runs.cancel),
+            *own,
+        ]

@@ -1,0 +1,79 @@
+"""Turn files as people have them, and the name of a pretrained model, into datasets and artifacts.
+
+Labelling is a step of its own. The dashboard runs it in another process, so that no process has both the uploaded
+files and the key of an API.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
+from fedbus.agents.runtime.run_control.pretrained_artifacts import pretrained_artifacts
+from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.data.class_names import labels_in
+from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, load_dataset
+from fedbus.data.errors import PreparationError
+from fedbus.data.images.decoding import image_suffixes
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
+from fedbus.data.preparing.sources import read_source
+
+
+def is_raw(data: Path | None) -> bool:
+    """Return whether a path exists, and is neither a dataset nor a folder with two that were prepared together."""
+    names = (MANIFEST_NAME, JOURNAL_NAME, f"{USERS}/{MANIFEST_NAME}")
+    return data is not None and data.exists() and not any((data / name).is_file() for name in names)
+
+
+def photo_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | None:
+    """Return the classes that a folder of photos names, or None for other data. A single class counts as none."""
+    photos = read_source(source, options) if source.is_dir() else None
+    if not isinstance(photos, list):
+        return None
+    return classes if len(classes := labels_in(photos)) > 1 else ()
+
+
+def prepare_raw(
+    preparation: Preparation, model: str | None, listener: PreparationListener, *, has_labels: bool
+) -> tuple[PreparedData, Path | None]:
+    """Write the datasets of the users and of the evaluation. Return them, and the artifacts of ``model``.
+
+    Args:
+        model: name of an image classifier on the Hugging Face hub, or a folder with one.
+        has_labels: whether the labels are those of the source, such as the names of the photos' folders. The model then
+            gets a new head for them. Otherwise a labeller finds them among the model's own classes.
+
+    Raises:
+        ExportError: the model cannot be loaded or built.
+        FedbusError: the source cannot be read, or does not fit the model.
+    """
+    source, artifacts = preparation.source, None
+    assert isinstance(source, Path)
+    if model is not None:
+        if source.is_dir() and not any(path.suffix.lower() in image_suffixes() for path in source.rglob("*")):
+            raise PreparationError(f"{source} has no photos", hint="leave out `sources.model` for other data")
+        classes = photo_classes(source, preparation) if has_labels else None
+        with listener.building() as stage:
+            artifacts = pretrained_artifacts(model, classes or None, report=listener.note, stage=stage)
+    preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE, for_new_model=model is None)
+    with listener.reading(preparation) as progress:
+        data = prepare_data(preparation, progress=progress)
+    listener.prepared(preparation, data, has_labels=has_labels)
+    return data, artifacts
+
+
+def label_held_out(folder: Path, labelling: LabellingSpec, listener: PreparationListener) -> None:
+    """Label a dataset with a run's labeller, and remove the examples without a label. Raise as ``label_dataset``."""
+    # Imported here, because the client of the API takes seconds to import.
+    from fedbus.agents.labeller.label_images import label_dataset, why_unlabelled
+
+    settings, total = LabellerSettings(), len(load_dataset(folder, verify=False))
+    labelled = listener.run_labeller(
+        lambda progress: label_dataset(folder, labelling, settings, progress=progress, drop_unlabelled=True)
+    )
+    if labelled < total:
+        line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
+        listener.note(f"{line} ({why})" if (why := why_unlabelled(labelling, settings)) else line)

@@ -1,0 +1,106 @@
+"""Describe a request for a new run, and the listener that hears how it is prepared."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+from fedbus.agents.core.schemas.setting_list import Settings
+from fedbus.agents.runtime.run_control.data_preparation import PreparedData
+from fedbus.agents.runtime.run_control.run_file import config_names, read_toml
+from fedbus.agents.tools.simulation.simulate import complete
+from fedbus.data.preparing.options import Preparation
+from fedbus.data.wording import Progress
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Conventions:
+    """All differences between the ways to request a run. Each was released, so none can change.
+
+    Attributes:
+        prefers_default_partition: a prepared dataset keeps the default partition if the request names artifacts, or if
+            the dataset fits the bundled model and is large enough.
+        converts_counts: ``users`` may include held-out users and excludes those of edge sites. A quorum above 1 is a
+            number of updates.
+        stores_defaults: the config lists all settings of the strategy, and no label noise beside a labeller. This
+            changes the config's digest, but not the model.
+        always_recommends: ``recommended_settings`` apply to every model, and not only to one of ``sources.model``.
+    """
+
+    prefers_default_partition: bool = False
+    converts_counts: bool = False
+    stores_defaults: bool = False
+    always_recommends: bool = False
+
+
+ARGUMENTS = Conventions()
+"""A Python function with the argument ``data``. Without it, the arguments are read like a run file."""
+RUN_FILE = Conventions(prefers_default_partition=True)
+FORM = Conventions(prefers_default_partition=True, stores_defaults=True)
+OPTIONS = Conventions(converts_counts=True, stores_defaults=True)
+DEMO = replace(OPTIONS, always_recommends=True)
+
+
+@dataclass(frozen=True)
+class RunRequest:
+    """What somebody has asked for.
+
+    Attributes:
+        settings: only the given ones, with the names of ``RunConfig``. The table ``sources`` names data and model.
+        folder: start of relative paths.
+        origin: names the settings in error messages.
+    """
+
+    settings: Settings
+    conventions: Conventions
+    folder: Path = Path()
+    origin: str = "settings"
+
+    @classmethod
+    def from_file(cls, path: Path) -> RunRequest:
+        """Read a run file. Raise RunFileError if it is not valid TOML."""
+        return cls(config_names(read_toml(path)), RUN_FILE, path.parent, str(path))
+
+    def source(self, name: str) -> Path | None:
+        """Return a path of the table ``sources``. Values of other types are refused later, with all settings."""
+        value = self.settings.get("sources", {}).get(name)
+        return self.folder / value if isinstance(value, str | Path) else None
+
+
+class PreparationListener:
+    """Hears what the preparation of a run does. This class passes lines to ``say``, and shows no progress."""
+
+    def __init__(self, say: Callable[[str], object] = lambda line: None) -> None:
+        self._say = say
+
+    def note(self, line: str) -> None:
+        """Take a line about a choice, or about slow work that begins."""
+        self._say(line)
+
+    def warn(self, line: str) -> None:
+        """Take a line about something that the requester may not want."""
+        self.note(line)
+
+    def building(self) -> AbstractContextManager[Callable[[str], None]]:
+        """Enclose the build of a model. Yield a function that takes the name of each stage."""
+        return nullcontext(lambda stage: None)
+
+    def reading(self, preparation: Preparation) -> AbstractContextManager[Progress]:
+        """Enclose the conversion of files into datasets. Yield a function that takes its progress."""
+        self.note(f"preparing {preparation.source}")
+        return nullcontext(lambda step, done, total: None)
+
+    def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
+        """Take the result of that conversion. Without ``has_labels``, a labeller replaces the labels of the files."""
+        for line in data.notes if has_labels else ():
+            self.note(line)
+
+    def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
+        """Run ``work`` to its end. Pass it a function that takes the numbers of labelled examples and of all."""
+        self.note("labelling the held-out examples")
+        return complete(work(lambda done, total: None))
