@@ -24,27 +24,29 @@ from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
 from fedbus.agents.core.client_protocol.runs import RunLine
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.learning.task import MAX_JOINED
+from fedbus.agents.core.learning.task_types import TRAITS, TaskTraits
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
 from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
+from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.views.classes import FEW, RARE, SHOWN_RARE
+from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
 from fedbus.agents.core.views.metric import HIDDEN_GAP
 from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
-from fedbus.agents.core.views.user_results import BINS, MOST_LISTED, UserSummary
+from fedbus.agents.core.views.user_results import BINS, MOST_LISTED_USERS, UserSummary
 from fedbus.agents.gateway.client_paths import ClientInfo
 from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
-from fedbus.agents.tools.analysis.report.text import UNEVEN
+from fedbus.agents.tools.analysis.report.text import UNEVEN_RATIO
 from fedbus.agents.tools.dashboard.data_folder import ID, Entry
 from fedbus.agents.tools.dashboard.data_jobs import JobStatus
 from fedbus.agents.tools.dashboard.settings_form import Field
@@ -52,7 +54,7 @@ from fedbus.agents.tools.experiments.state_file import SweepState
 from fedbus.agents.tools.lesson import messages as lesson
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, STEP_VIT, TOKENIZER, VIT_PREFIX, ArtifactManifest
-from fedbus.artifacts.task_type_names import DEFAULT_KIND, NEXT_TOKEN, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.tokens import Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
@@ -88,6 +90,7 @@ class Module:
 
 EVENTS = {f"fedbus.{event.TYPE}": event for event in (getattr(events, name) for name in events.__all__)}
 SETTINGS = [each for each in all_settings().values() if each.option and not each.is_table and each.table != "sources"]
+_MEASURE_FIELDS = ("name", "unit", "needs", "is_more_better", "is_criterion")
 MODULES = {
     "constants": Module(
         "Values that must be the same in Python and in the page.",
@@ -105,7 +108,6 @@ MODULES = {
             "WHOLE_UPDATE": ("Replaces the upload number in a frame with a whole update.", WHOLE),
             "FROM_IMAGES": ("Seed of tasks in which an image always has the same augmented copies.", FROM_IMAGES),
             "DEFAULT_KIND": ("The task type of a run whose settings do not name one.", DEFAULT_KIND),
-            "REGRESSION": ("The task type of models that estimate a quantity.", REGRESSION),
             "ORT_TRAINING": ("The set of files for the training build of onnxruntime.", ORT_TRAINING),
             "STEP": ("The set of files with a whole training step in standard operators.", STEP),
             "MAX_JOINED": ("Most repeated examples in one step.", MAX_JOINED),
@@ -161,19 +163,30 @@ MODULES = {
             ),
         },
     ),
+    "measures": Module(
+        "The measures of models, and what each task type has.",
+        constants={
+            "MEASURES": (
+                "The measures by their fields in a score.",
+                {key: {name: getattr(each, name) for name in _MEASURE_FIELDS} for key, each in MEASURES.items()},
+            ),
+            "R2": ("Replaces the accuracy for a quantity.", {name: getattr(R2, name) for name in _MEASURE_FIELDS}),
+            "CLASSIFIER_TRAITS": ("What a task type has, unless it is in `TRAITS`.", vars(TaskTraits())),
+            "TRAITS": ("What the other task types have.", {name: vars(each) for name, each in TRAITS.items()}),
+        },
+    ),
     "results": Module(
         "Results by class, by user and of sweeps.",
         constants={
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
-            "UNEVEN": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN),
-            "MOST_LISTED": ("Most users that a summary lists.", MOST_LISTED),
+            "UNEVEN_RATIO": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN_RATIO),
+            "MOST_LISTED_USERS": ("Most users that a summary lists.", MOST_LISTED_USERS),
             "DEFAULT_CRITERION": ("The criterion of a run whose settings do not name one.", DEFAULT_CRITERION),
             "CLASS_MEASURES": ("The measures that each class has, and their names in texts.", CLASS_MEASURES),
-            "RARE": ("A rare class has at most this fraction of the examples of the average class.", RARE),
-            "SHOWN_RARE": ("Most rare classes in a summary.", SHOWN_RARE),
-            "FEW": ("Fewer examples say little about a class.", FEW),
+            "RARE_SHARE": ("A rare class has at most this fraction of the examples of the average class.", RARE_SHARE),
+            "SHOWN_RARE_CLASSES": ("Most rare classes in a summary.", SHOWN_RARE_CLASSES),
+            "FEW_CLASS_EXAMPLES": ("Fewer examples say little about a class.", FEW_CLASS_EXAMPLES),
             "HIDDEN_GAP": ("An accuracy this much above the mean recall hides classes that fail.", HIDDEN_GAP),
-            "NEXT_TOKEN": ("The task type of models that continue a text.", NEXT_TOKEN),
         },
         reads=[EvaluationDetails, UserSummary, SweepState],
     ),
@@ -321,7 +334,7 @@ CHECKS = {
     "Thumbnails.channels": "integer(1, 3)",
     "Thumbnails.pixels": "text(null, 10_000_000)",
     "UploadEntry.id": f"text(/^{ID.pattern}$/)",
-    "UserSummary.lowest": "list(UserAccuracy, 1, MOST_LISTED)",
+    "UserSummary.lowest": "list(UserAccuracy, 1, MOST_LISTED_USERS)",
     # The JSON Schema of these fields does not show their form.
     "ClassScores.confusion": f"listOr({_MATRIX}, {_SPARSE_MATRIX})",
     # `used_classes` are the classes that a page has named, in a model that it has exported.

@@ -15,7 +15,7 @@ import numpy as np
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.tools.analysis.tables import ResultTable, as_frame
+from fedbus.agents.tools.analysis.result_table import ResultTable, as_frame
 from fedbus.agents.tools.analysis.text_tables import as_html, as_latex, as_markdown
 from fedbus.agents.tools.experiments import comparison as comparisons
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds, runs_of
@@ -99,33 +99,22 @@ class Sweep(_Experiment):
         return as_html(text_table(self._results))
 
     def table(self, metric: Metrics = None) -> Any:
-        """Return a data frame of pandas or polars, with a row for each combination of settings.
+        """Return a data frame of pandas, with a row for each combination of settings.
 
         Numbers of the grid are numbers.
 
         Args:
             metric: One name or several, as for ``fedbus.compare``. The frame then has only their columns. Without it,
                 the frame has every metric of every class, as ``results.csv`` does: hundreds of columns.
-
-        Raises:
-            PackageMissingError: Neither pandas nor polars is installed.
         """
         return as_frame(self._showing(metric).table(typed=True, only=measures_of(metric)))
 
     def runs(self) -> Any:
-        """Return a data frame of pandas or polars, with a row for each run and the SHA-256 of its final model.
-
-        Raises:
-            PackageMissingError: Neither pandas nor polars is installed.
-        """
+        """Return a data frame of pandas, with a row for each run and the SHA-256 of its final model."""
         return as_frame(self._results.run_table(typed=True))
 
     def curves(self) -> Any:
-        """Return a data frame of pandas or polars, with the costs so far and the scores for each round of each run.
-
-        Raises:
-            PackageMissingError: Neither pandas nor polars is installed.
-        """
+        """Return a data frame of pandas, with the costs so far and the scores for each round of each run."""
         return as_frame(self._results.curve_table(typed=True))
 
     def markdown(self, metric: Metrics = None) -> str:
@@ -163,7 +152,9 @@ class Comparison(_Experiment):
         problems: Why runs failed, by their names. Their seeds do not count.
     """
 
-    def __init__(self, comparison: comparisons.Comparison, problems: Mapping[str, str] = MappingProxyType({})) -> None:
+    def __init__(
+        self, comparison: comparisons.MethodComparison, problems: Mapping[str, str] = MappingProxyType({})
+    ) -> None:
         self._comparison, self._plotted = comparison, Plotted({"": comparison.methods})
         difference = comparison.difference
         self.verdict, self.notes, self.problems = comparison.verdict, comparison.notes, dict(problems)
@@ -176,11 +167,7 @@ class Comparison(_Experiment):
         return f"<Comparison: {self.verdict}>"
 
     def table(self) -> Any:
-        """Return a data frame of pandas or polars, with the results of both methods and their baselines for each seed.
-
-        Raises:
-            PackageMissingError: Neither pandas nor polars is installed.
-        """
+        """Return a data frame of pandas, with the results of both methods and their baselines for each seed."""
         columns: dict[str, type] = {"seed": int, "a": float, "b": float, "difference": float}
         columns |= {side.name.lower().replace(" ", "_"): float for side in self._comparison.baselines}
         rows = zip(self._comparison.values(), self._comparison.central_values(), strict=True)
@@ -207,11 +194,7 @@ class CrossValidation(_Experiment):
         return f"<CrossValidation: {'; '.join(self._results.summaries)}>"
 
     def table(self) -> Any:
-        """Return a data frame of pandas or polars, with the held-out users and the result of each fold.
-
-        Raises:
-            PackageMissingError: Neither pandas nor polars is installed.
-        """
+        """Return a data frame of pandas, with the held-out users and the result of each fold."""
         return as_frame(self._results.table())
 
 

@@ -17,7 +17,8 @@ from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_ru
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.report import read_details
-from fedbus.agents.tools.analysis.tables import TableName, TableUnknownError, as_frame, table_of
+from fedbus.agents.tools.analysis.result_table import as_frame
+from fedbus.agents.tools.analysis.tables import TableName, TableUnknownError, table_of
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import parse_clients
 from fedbus.agents.tools.system.local_system import GatewayNotReadyError, running_system

@@ -14,8 +14,9 @@ from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.replay import Replay
+from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
-from fedbus.agents.tools.analysis.tables import TableName, as_frame, results_table
+from fedbus.agents.tools.analysis.tables import TableName, results_table
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.custom_training import TrainUser
 from fedbus.agents.tools.simulation.devices import Fleet

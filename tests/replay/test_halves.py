@@ -16,7 +16,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_file import run_of
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.agents.tools.experiments.measures import BEST, Measure
+from fedbus.agents.tools.experiments.measures import BEST, RunMeasure
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, complete, simulate
 from fedbus.bus.recording.files import Recording, load_recording, record
@@ -62,9 +62,9 @@ def test_the_best_score_of_a_run_is_that_on_the_other_half(path: Path) -> None:
 def test_each_class_is_measured_on_the_other_half_too(path: Path) -> None:
     scores = read_scores(path)
     for measure in ("recall", "precision", "f1", "auc"):
-        values = [scores.of(Measure.parse(f"best-{measure}:{name}")) for name in scores.classes]
+        values = [scores.of(RunMeasure.parse(f"best-{measure}:{name}")) for name in scores.classes]
         mean = statistics.fmean(value for value in values if value is not None)
-        assert mean == pytest.approx(scores.of(Measure.parse(f"best-{measure}")))
+        assert mean == pytest.approx(scores.of(RunMeasure.parse(f"best-{measure}")))
 
 
 def test_other_results_of_a_class_on_that_half_are_noticed(path: Path) -> None:

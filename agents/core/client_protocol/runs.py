@@ -113,7 +113,7 @@ def _listed(
         best_by=str(criterion),
         further=str(further or ""),
         further_value=further.value(score) if further and score else None,
-        is_protected=run.is_protected,
+        is_protected=run.has.budget,
         **best,
         helpers=opened.statements if opened else None,
         artifacts=opened.artifacts if opened else None,

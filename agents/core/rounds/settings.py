@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.encodings import parse_encoding
 from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of
-from fedbus.agents.core.learning.task_types import check_task_type
+from fedbus.agents.core.learning.task_types import check_task_type, traits_of
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.schemas.counting import number_of
@@ -26,7 +26,7 @@ from fedbus.agents.core.strategies.accumulators import StoringStrategy
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
-from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_KIND
 from fedbus.bus.errors import FedbusError
 
 _SHOWN_NAMES = 6
@@ -97,7 +97,7 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
         SettingsConflictError: the model has no such measure or class, or there are too few examples for it.
     """
     criterion, halves = config.criterion, halves_of(len(labels))
-    if problem := criterion.problem_with(classes, is_quantity=config.kind == REGRESSION):
+    if problem := criterion.problem_with(classes, is_quantity=traits_of(config.kind).quantity):
         raise SettingsConflictError(f"`best_by={criterion}`: {problem}")
     more = "hold out more examples: fedbus data prepare SOURCE --held-out FRACTION"
     if halves is None and config.has_stop_rule:

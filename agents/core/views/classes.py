@@ -8,13 +8,13 @@ from typing import NamedTuple
 from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.scores import ClassScores
 
-RARE = 0.25
+RARE_SHARE = 0.25
 """A class is rare if it has at most this fraction of the held-out examples of the average class.
 
 With two classes, the limit is 12.5 % of the examples."""
-SHOWN_RARE = 5
+SHOWN_RARE_CLASSES = 5
 """Maximum number of rare classes in a summary."""
-FEW = 60
+FEW_CLASS_EXAMPLES = 60
 """Fewer examples say little about a class. On a half with 30, the 95 % interval of a recall can span 35 points."""
 
 
@@ -39,4 +39,6 @@ def rare_classes(examples: Sequence[int]) -> list[int]:
     """Return the indices of the rare classes, the rarest first. Classes without examples do not count."""
     occurring = [index for index, count in enumerate(examples) if count]
     total = sum(examples)
-    return sorted((at for at in occurring if examples[at] * len(occurring) <= RARE * total), key=examples.__getitem__)
+    return sorted(
+        (at for at in occurring if examples[at] * len(occurring) <= RARE_SHARE * total), key=examples.__getitem__
+    )

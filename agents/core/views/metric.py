@@ -18,14 +18,6 @@ HIDDEN_GAP = 0.1
 """An accuracy hides classes on which the model fails if it is at least this much above the mean recall."""
 
 
-Metric = Measure
-
-
-def metric_in(score: Score) -> Measure:
-    """Return the metric of a score."""
-    return score.metric
-
-
 class MetricColumns(NamedTuple):
     """The first columns of a table of models: the accuracy on own and on held-out examples, or R² and mean error."""
 

@@ -103,11 +103,6 @@ class RunSummary(RunPhase):
         self._follow(stored)
 
     @property
-    def is_protected(self) -> bool:
-        """Whether the run has a privacy budget."""
-        return self.has.budget
-
-    @property
     def best(self) -> ScoredRound | None:
         """The round with the best model so far. The base model counts as round 0."""
         return best_round(self._contenders)

@@ -46,7 +46,7 @@ Floats = NDArray[np.float64]
 Labels = tuple[int | None, ...]
 BINS = 10
 """Ranges of accuracy in a distribution. Each covers 10 percentage points."""
-MOST_LISTED = 20
+MOST_LISTED_USERS = 20
 """Users with the lowest accuracy that a summary lists. A run can have 100,000 users."""
 
 
@@ -330,13 +330,13 @@ class UserSummary(Frozen):
     better_than_alone: int | None = optional(None, "number of users for whom the run's model is better than their own")
     worse_than_alone: int | None = optional(None, "number of users for whom the run's model is worse than their own")
     lowest: tuple[UserAccuracy, ...] = Field(
-        description=f"the tenth of the users with the lowest accuracy after the run, at most {MOST_LISTED}"
+        description=f"the tenth of the users with the lowest accuracy after the run, at most {MOST_LISTED_USERS}"
     )
 
 
 def summary_of(results: UserResults) -> UserSummary:
     """Return the summary of the users' results."""
-    lowest = np.argsort(results.after, kind="stable")[: min(_tenth(len(results.users)), MOST_LISTED)]
+    lowest = np.argsort(results.after, kind="stable")[: min(_tenth(len(results.users)), MOST_LISTED_USERS)]
     weights, alone = results.examples.astype(float), results.alone
     return UserSummary(
         measured_on=results.measured_on,

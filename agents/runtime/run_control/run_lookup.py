@@ -11,7 +11,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
-from fedbus.agents.core.views.metric import criterion_text, metric_in
+from fedbus.agents.core.views.metric import criterion_text
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.envelope import Stored
@@ -157,7 +157,7 @@ class RunModels:
         if not is_clearly_worse(scored.score, best):
             return ""
         if best.criterion == Criterion():
-            metric = metric_in(scored.score)
+            metric = scored.score.metric
             own = f"an {metric.name} of {metric.text(scored.score.value)}"
         else:
             own = criterion_text(best.criterion, scored.score)

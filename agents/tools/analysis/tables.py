@@ -15,9 +15,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.tools.analysis.report import build_report
 from fedbus.agents.tools.analysis.report.build import RoundReport
-from fedbus.agents.tools.analysis.result_table import ResultTable as ResultTable
-from fedbus.agents.tools.analysis.result_table import as_csv as as_csv
-from fedbus.agents.tools.analysis.result_table import as_frame as as_frame
+from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.bus.errors import FedbusError
 
 TableName = Literal["rounds", "users", "clients", "classes", "user_results"]

@@ -33,7 +33,7 @@ from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, list
 from fedbus.agents.tools.analysis.replay import HeldOut
 from fedbus.agents.tools.analysis.replay.outcome import Objects, find_object, parameters_of, recorded_start
 from fedbus.agents.tools.analysis.replay_evaluation import opened_held_out
-from fedbus.agents.tools.analysis.tables import ResultTable
+from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.recording.files import Recording
 from fedbus.bus.schemas.envelope import Stored

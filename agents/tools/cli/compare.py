@@ -16,7 +16,7 @@ from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
-from fedbus.agents.tools.experiments.comparison import Comparison, plan_comparison
+from fedbus.agents.tools.experiments.comparison import MethodComparison, plan_comparison
 from fedbus.agents.tools.experiments.measures import measures_of
 from fedbus.agents.tools.experiments.planned_run import Speed
 from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
@@ -109,11 +109,11 @@ def compare(
         raise typer.Exit(1)
 
 
-def _so_far(comparison: Comparison) -> str:
+def _so_far(comparison: MethodComparison) -> str:
     return f"{number_of(len(comparison.pairs), 'seeds')}: B - A = {comparison.interval}" if comparison.pairs else ""
 
 
-def _print(comparison: Comparison) -> None:
+def _print(comparison: MethodComparison) -> None:
     headings = ("seed", "A", "B", "B - A", *(side.name for side in comparison.baselines))
     console.print(comparison.measure.name(comparison.metric), soft_wrap=True, style="italic")
     console.print(ruled_table(headings, comparison.texts(), ">"))

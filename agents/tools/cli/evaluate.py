@@ -79,13 +79,13 @@ def _add_change(table: Table, metric: Measure, a: float | None, b: float | None)
 def rare_tables(result: ModelComparison) -> list[Table]:
     """Return a table with precision, recall, F1 and AUC of the rarest classes, if the examples have rare classes."""
     # Import them here, because they take long, and fedbus --help imports this module.
-    from fedbus.agents.core.views.classes import SHOWN_RARE, rare_classes
+    from fedbus.agents.core.views.classes import SHOWN_RARE_CLASSES, rare_classes
 
     examples = result.a.by_class.examples
     if not result.a.measures or not (rare := rare_classes(examples)):
         return []
     table, a, b = _empty_table(), result.a.by_class.measures, result.b.by_class.measures
-    for at in rare[:SHOWN_RARE]:
+    for at in rare[:SHOWN_RARE_CLASSES]:
         table.add_row(f"examples of {result.classes[at]}", *[str(examples[at])] * 2, "")
         for measure in CLASS_MEASURES:
             _add_change(table, Criterion(measure, result.classes[at]).metric(), a.of(measure, at), b.of(measure, at))

@@ -19,11 +19,12 @@ from rich.table import Table
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.strategies.registry import ALLOWED
-from fedbus.agents.core.views.metric import Metric, metric_of
+from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.tools.analysis.replay import ROLES, replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.agents.tools.analysis.tables import as_csv
+from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import given_settings, option_of
@@ -239,7 +240,7 @@ def _described(what_if: WhatIf, other: OtherAggregation) -> str:
     return ", ".join(parts)
 
 
-def _rounds_table(rounds: Sequence[OtherRound], metric: Metric) -> Table:
+def _rounds_table(rounds: Sequence[OtherRound], metric: Measure) -> Table:
     table = _table("round", f"recorded {metric.name}", "instead", "change", "recorded loss", "instead", "updates")
     for row in rounds:
         table.add_row(
@@ -254,7 +255,7 @@ def _rounds_table(rounds: Sequence[OtherRound], metric: Metric) -> Table:
     return table
 
 
-def _users_table(users: Sequence[Influence], metric: Metric) -> Table:
+def _users_table(users: Sequence[Influence], metric: Measure) -> Table:
     table = _table("user", f"{metric.name} without", "effect of the update", "loss without", "effect of the update")
     most = 2 * SHOWN_USERS
     shown = users if len(users) <= most else [*users[:SHOWN_USERS], *users[-SHOWN_USERS:]]

@@ -13,7 +13,6 @@ from typing import Annotated, Any, cast, get_args
 import typer
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted
-from fedbus.agents.core.views.metric import metric_in
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
@@ -242,7 +241,7 @@ def _progress(rounds: int) -> Iterator[Any]:
         def watch(stored: Stored) -> None:
             nonlocal done
             if isinstance(data := stored.event.data, ModelEvaluated):
-                metric, done = metric_in(data.updated), data.round
+                metric, done = data.updated.metric, data.round
                 begin(f"round {data.round}: {metric.name} {metric.text(data.updated.value)}")
 
         yield watch

@@ -17,7 +17,7 @@ from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
-from fedbus.agents.tools.experiments.measures import Measure
+from fedbus.agents.tools.experiments.measures import RunMeasure
 from fedbus.agents.tools.experiments.planned_run import Speed, notices_of
 from fedbus.agents.tools.experiments.plotted import sweep_folder
 from fedbus.agents.tools.experiments.recordings import RunRecordings
@@ -78,7 +78,7 @@ def sweep(
     raise typer.Exit(code)
 
 
-def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: Measure, workers: int | None) -> int:
+def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: RunMeasure, workers: int | None) -> int:
     """Simulate the runs, print and write their results, and return the exit code."""
     writer = StateWriter(folder, planned, recordings, measure)
     state, interrupted = simulate_and_show(

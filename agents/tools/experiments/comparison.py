@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
+from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
-from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.runtime.run_control.data_defaults import manifest_in
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
-from fedbus.agents.tools.experiments.measures import BEST, FINAL, POINTS, USERS, Measure, Unit
+from fedbus.agents.tools.experiments.measures import BEST, FINAL, POINTS, USERS, RunMeasure, Unit
 from fedbus.agents.tools.experiments.paired import PairedDifference, paired_difference
 from fedbus.agents.tools.experiments.paired_text import column_texts, interval_text, verdict_text
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
@@ -47,7 +47,7 @@ class Pair(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Comparison:
+class MethodComparison:
     """A comparison of the methods A (``first``) and B (``second``), and its results so far.
 
     Attributes:
@@ -58,7 +58,7 @@ class Comparison:
 
     first: Side
     second: Side
-    measure: Measure = FINAL
+    measure: RunMeasure = FINAL
     scores: Mapping[str, RunScores] = field(default_factory=dict)
     detect: float | None = None
     baselines: tuple[Side, ...] = ()
@@ -122,7 +122,7 @@ class Comparison:
         )
 
     @property
-    def metric(self) -> Metric:
+    def metric(self) -> Measure:
         """The metric of the runs: accuracy or R²."""
         return self.pairs[0].first.metric
 
@@ -248,10 +248,10 @@ def plan_comparison(
     *,
     seeds: int | Sequence[int] | None,
     first_seed: int | None,
-    measures: Sequence[Measure],
+    measures: Sequence[RunMeasure],
     central: bool,
     listener: PreparationListener,
-) -> Comparison:
+) -> MethodComparison:
     """Return a comparison whose runs have not been simulated yet.
 
     Args:
@@ -271,7 +271,7 @@ def plan_comparison(
     if differences := check_sides(*sides):
         listener.note(differences)
     measure = choose_measure(measures, [side.all_runs for side in sides], listener.note)
-    return Comparison(*sides, measure, baselines=_baselines(*sides) if central and CENTRAL not in methods else ())
+    return MethodComparison(*sides, measure, baselines=_baselines(*sides) if central and CENTRAL not in methods else ())
 
 
 def _baselines(first: Side, second: Side) -> tuple[Side, ...]:

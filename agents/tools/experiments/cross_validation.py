@@ -16,10 +16,10 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER
 from fedbus.agents.runtime.run_control.run_file import RunFile
 from fedbus.agents.runtime.run_control.run_setup import RunSources
-from fedbus.agents.tools.analysis.tables import ResultTable
+from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.agents.tools.analysis.text_tables import TextTable
 from fedbus.agents.tools.experiments.central import central_run
-from fedbus.agents.tools.experiments.measures import FINAL, LOSS, Measure
+from fedbus.agents.tools.experiments.measures import FINAL, LOSS, RunMeasure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, checked_run
 from fedbus.agents.tools.experiments.plotted import Method
 from fedbus.agents.tools.experiments.results import spread_text
@@ -186,10 +186,10 @@ class FoldResults:
 
     folds: Sequence[Fold]
     scores: Mapping[str, RunScores]
-    wanted: Sequence[Measure] = ()
+    wanted: Sequence[RunMeasure] = ()
 
     @property
-    def measures(self) -> Sequence[Measure]:
+    def measures(self) -> Sequence[RunMeasure]:
         """The wanted measures, or else the last round's accuracy or R², and ``further_measures``."""
         return self.wanted or [FINAL, *further_measures(self.scores.values())]
 
@@ -232,11 +232,11 @@ class FoldResults:
         methods = [(f"{name} training", runs) for name, runs in self.methods]
         return [*notes_on(self.measures, self.scores.values()), *stall_notes(methods)]
 
-    def name_of(self, measure: Measure, *, central: bool) -> str:
+    def name_of(self, measure: RunMeasure, *, central: bool) -> str:
         """Return the name of a measure, such as "accuracy" or "central late loss"."""
         return f"{CENTRAL} " * central + measure.name(common_metric(self.scores.values())).removeprefix("final ")
 
-    def _summary(self, measure: Measure, *, central: bool) -> str:
+    def _summary(self, measure: RunMeasure, *, central: bool) -> str:
         if (spread := spread_of(values := values_of(self.finished(central=central), measure))) is None:
             return ""
         name, metric = f"{self.name_of(measure, central=central)} for new users", common_metric(self.scores.values())

@@ -33,7 +33,7 @@ from fedbus.agents.tools.experiments.measures import FINAL
 from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
 from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings, run_name
 from fedbus.agents.tools.experiments.scores import RunScores, write_users
-from fedbus.agents.tools.experiments.shown import deciding
+from fedbus.agents.tools.experiments.shown import deciding_measure
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, check_workers, complete, simulate
 from fedbus.agents.tools.simulation.workers import START_METHOD, use_one_thread
 from fedbus.bus.errors import FedbusError
@@ -397,7 +397,7 @@ class ExperimentProgress:
         else:
             metric, users = done.scores.metric, done.scores.users
             result = metric.named(done.scores.final) + ("" if users is None else f", users' {metric.named(users)}")
-            if (rare := deciding([done.scores])) != FINAL:
+            if (rare := deciding_measure([done.scores])) != FINAL:
                 result += f", {rare.name(metric).removeprefix('final ')} {rare.text(done.scores.of(rare), metric)}"
             result += f" ({duration(done.seconds)})" if done.seconds else " (simulated before)"
         return f"{self.ended}/{self.total} {done.run.name}: {result}"

@@ -24,7 +24,7 @@ from matplotlib.ticker import MaxNLocator
 
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments.measures import COSTS, FINAL, USERS, Measure
+from fedbus.agents.tools.experiments.measures import COSTS, FINAL, USERS, RunMeasure
 from fedbus.agents.tools.experiments.plotted import Method, PlotError, Plotted
 from fedbus.agents.tools.experiments.scores import MAX_USERS, RunScores, common_metric, values_of
 from fedbus.agents.tools.experiments.shown import choose_measure, seconds_note
@@ -114,7 +114,7 @@ def draw(
     """
     scores = f"use {', '.join(CRITERIA)}, one class as in recall:fraud, or users for the accuracy of each user"
     try:
-        measure = Measure.parse(metric)
+        measure = RunMeasure.parse(metric)
     except RunFileError:
         raise PlotError(f"a figure cannot show {metric!r}", hint=scores) from None
     if measure.kind not in ("final", "users"):
@@ -176,7 +176,7 @@ def _styles(methods: Sequence[Method]) -> dict[str, Style]:
     return styles | {name: {"color": "k", "linestyle": _LINES[at], "linewidth": 0.8} for at, name in enumerate(central)}
 
 
-def _curves(panels: Mapping[str, Sequence[Method]], measure: Measure, x: str, repeats: str) -> Figure:
+def _curves(panels: Mapping[str, Sequence[Method]], measure: RunMeasure, x: str, repeats: str) -> Figure:
     methods = [method for own in panels.values() for method in own]
     runs = [run for method in methods for run in method.runs]
     choose_measure([measure], [method.runs for method in methods], lambda warning: None)

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.criterion import CRITERIA, DEFAULT_CRITERION, Criterion
-from fedbus.agents.core.views.metric import Metric
+from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
 
@@ -44,7 +44,7 @@ POINTS, PLAIN = Unit(100, 1, " points", 0.005), Unit(1, 3, "", 0.01)
 COSTS = {"rounds": Unit(1, 1, " rounds", 1), "megabytes": Unit(1, 2, " MB", 1), "seconds": Unit(1, 1, " s", 1)}
 
 
-class Measure(NamedTuple):
+class RunMeasure(NamedTuple):
     """One number of a finished run. Its methods take the run's own metric, which is accuracy or R².
 
     Attributes:
@@ -57,7 +57,7 @@ class Measure(NamedTuple):
     target: float | None = None
 
     @classmethod
-    def parse(cls, text: str) -> Measure:
+    def parse(cls, text: str) -> RunMeasure:
         """Read a measure. Raise RunFileError if the text names no measure."""
         kind, dash, rest = text.partition("-")
         try:
@@ -78,7 +78,7 @@ class Measure(NamedTuple):
         """Whether the better of two runs has the higher value."""
         return self.kind not in COSTS and self.criterion.is_more_better
 
-    def name(self, metric: Metric) -> str:
+    def name(self, metric: Measure) -> str:
         """Return its name in texts, such as "best accuracy" or "rounds until mean F1 70.0%"."""
         score = self.criterion.metric(metric)
         if self.kind in COSTS:
@@ -87,11 +87,11 @@ class Measure(NamedTuple):
             return f"{score.name} in the best round"
         return f"users' {score.name}" if self.kind == "users" else f"{self.kind} {score.name}"
 
-    def heading(self, metric: Metric) -> str:
+    def heading(self, metric: Measure) -> str:
         """Return its name above a column of ``number_texts``."""
         return self.name(metric) + (" (%)" if self.unit(metric) is POINTS else "")
 
-    def key(self, metric: Metric) -> str:
+    def key(self, metric: Measure) -> str:
         """Return its name in files for programs, such as ``final_recall:fraud`` or ``rounds_until_accuracy_0.8``."""
         if self.kind not in COSTS:
             return f"{self.kind}_{self.criterion.metric(metric).key}"
@@ -101,33 +101,33 @@ class Measure(NamedTuple):
             else f"{self.kind}_until_{self.criterion.metric(metric).key}_{self.target}"
         )
 
-    def unit(self, metric: Metric) -> Unit:
+    def unit(self, metric: Measure) -> Unit:
         """Return the unit of its differences."""
         return COSTS.get(self.kind) or (POINTS if self.criterion.metric(metric).is_percentage else PLAIN)
 
-    def number_texts(self, values: Sequence[float], metric: Metric) -> list[str]:
+    def number_texts(self, values: Sequence[float], metric: Measure) -> list[str]:
         """Format finite values without their unit. A cost below 0.1 keeps two significant digits of the first value."""
         factor, digits, *_ = self.unit(metric)
         if self.kind in COSTS and values[0] > 0:
             digits = max(digits, 1 - math.floor(math.log10(values[0])))
         return [f"{factor * value:.{digits}f}" for value in values]
 
-    def text(self, value: float | None, metric: Metric) -> str:
+    def text(self, value: float | None, metric: Measure) -> str:
         """Format a value, such as "74.2%". An infinite cost is that of a target which the run never reached."""
         if value is None or math.isinf(value):
             return NONE if value is None else "never"
         return self.number_texts([value], metric)[0] + ("%" if self.unit(metric) is POINTS else "")
 
 
-FINAL, BEST, LATE, USERS = (Measure(kind) for kind in (*MOMENTS, "users"))
-LOSS = Measure("final", Criterion("loss"))
+FINAL, BEST, LATE, USERS = (RunMeasure(kind) for kind in (*MOMENTS, "users"))
+LOSS = RunMeasure("final", Criterion("loss"))
 BASIC_MEASURES = {"final": FINAL, "best": BEST, "loss": LOSS, "late": LATE, "users": USERS}
 """The measures that the first columns of the CSV files and the dashboard have, by name."""
 Metrics = str | Sequence[str] | None
 """The name of a measure, or several names."""
 
 
-def measures_of(names: Metrics) -> tuple[Measure, ...]:
+def measures_of(names: Metrics) -> tuple[RunMeasure, ...]:
     """Return the measures with these names, each once. Raise RunFileError if one is unknown."""
     listed = [] if names is None else names if isinstance(names, list | tuple) else [names]
-    return tuple(dict.fromkeys(Measure.parse(str(name)) for name in listed))
+    return tuple(dict.fromkeys(RunMeasure.parse(str(name)) for name in listed))

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.views.metric import Metric
-from fedbus.agents.tools.experiments.measures import Measure, Unit
+from fedbus.agents.core.schemas.measures import Measure
+from fedbus.agents.tools.experiments.measures import RunMeasure, Unit
 from fedbus.agents.tools.experiments.paired import CONFIDENCE, MIN_PAIRS, PairedDifference, detectable, pairs_to_detect
 
 MOST_DIGITS = 9
 """Decimal places for a column with very small differences."""
 
 
-def verdict_text(difference: PairedDifference, measure: Measure, metric: Metric, *, detect: float | None = None) -> str:
+def verdict_text(
+    difference: PairedDifference, measure: RunMeasure, metric: Measure, *, detect: float | None = None
+) -> str:
     """Return the result of a comparison as one sentence, in which the methods are called A and B.
 
     Args:

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.criterion import CRITERIA, Criterion
+from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.views.metric import Metric
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_latex, as_markdown
 from fedbus.agents.tools.experiments.measures import (
@@ -24,11 +24,11 @@ from fedbus.agents.tools.experiments.measures import (
     LOSS,
     MOMENTS,
     USERS,
-    Measure,
+    RunMeasure,
 )
 from fedbus.agents.tools.experiments.scores import RunScores, common_metric, comparable, spread_of, values_of
 from fedbus.agents.tools.experiments.shown import (
-    deciding,
+    deciding_measure,
     for_rare_class,
     further_measures,
     notes_on,
@@ -62,13 +62,13 @@ class SweepResults:
 
     sweep: Sweep
     scores: Mapping[str, RunScores]
-    lead: Measure = FINAL
+    lead: RunMeasure = FINAL
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "scores", comparable(self.scores))
 
     @cached_property
-    def metric(self) -> Metric:
+    def metric(self) -> Measure:
         """The metric of all runs: accuracy, or R² if the models estimate a quantity."""
         return common_metric(self.scores.values())
 
@@ -79,7 +79,7 @@ class SweepResults:
         return hashlib.sha256("\n".join(models).encode()).hexdigest()
 
     @cached_property
-    def shown(self) -> list[Measure]:
+    def shown(self) -> list[RunMeasure]:
         """The measures of the table for people: those of the sweep, or else those that suit its runs."""
         if self.sweep.measures:
             return list(self.sweep.measures)
@@ -106,12 +106,12 @@ class SweepResults:
         return list(dict.fromkeys([*means, *known, *(measure.criterion for measure in self.shown)]))
 
     @cached_property
-    def _further(self) -> list[Measure]:
+    def _further(self) -> list[RunMeasure]:
         """The measures that follow ``BASIC_MEASURES`` in the CSV files."""
-        scores = [Measure(moment, criterion) for moment in MOMENTS for criterion in self._criteria]
+        scores = [RunMeasure(moment, criterion) for moment in MOMENTS for criterion in self._criteria]
         return [
             each
-            for each in dict.fromkeys([*map(Measure, COSTS), *self.shown, *scores])
+            for each in dict.fromkeys([*map(RunMeasure, COSTS), *self.shown, *scores])
             if each not in BASIC_MEASURES.values()
         ]
 
@@ -121,7 +121,7 @@ class SweepResults:
 
     def best_so_far(self) -> str:
         """Return a text with the federated settings that have the best mean, or an empty text without any result."""
-        measure = self.lead if self.sweep.measures or self.lead != FINAL else deciding(self.scores.values())
+        measure = self.lead if self.sweep.measures or self.lead != FINAL else deciding_measure(self.scores.values())
         federated = [entry for entry in self.sweep.entries if not entry.is_central]
         spreads = [(entry, spread_of(values_of(self.finished(entry), measure))) for entry in federated]
         if not (known := [(entry, spread.mean) for entry, spread in spreads if spread]):
@@ -141,7 +141,7 @@ class SweepResults:
             return entry.labels
         return [dimension.value_of(label) for dimension, label in zip(self.sweep.dimensions, entry.labels, strict=True)]
 
-    def table(self, *, typed: bool = False, only: Sequence[Measure] = ()) -> ResultTable:
+    def table(self, *, typed: bool = False, only: Sequence[RunMeasure] = ()) -> ResultTable:
         """Return a row for each combination of settings. Accuracies are fractions of 1.
 
         Args:
@@ -253,12 +253,12 @@ def _rows(sweep: Sweep) -> list[tuple[tuple[str, ...], list[SweepEntry]]]:
     return [*rows.items(), *central]
 
 
-def cell_text(results: SweepResults, entry: SweepEntry, measure: Measure) -> str:
+def cell_text(results: SweepResults, entry: SweepEntry, measure: RunMeasure) -> str:
     """Format a result, such as "76.4 ± 0.5", and say so if some of its seeds are missing or missed the target."""
     return spread_text(results.finished(entry), measure, results.metric, len(entry.runs), "seeds")
 
 
-def spread_text(runs: Sequence[RunScores], measure: Measure, metric: Metric, planned: int, repeats: str) -> str:
+def spread_text(runs: Sequence[RunScores], measure: RunMeasure, metric: Measure, planned: int, repeats: str) -> str:
     """Format the mean and the standard deviation of the finished runs among ``planned`` seeds or folds."""
     if (spread := spread_of(values := values_of(runs, measure))) is None:
         return NONE

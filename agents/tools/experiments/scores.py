@@ -28,17 +28,18 @@ from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES, EvaluationDeta
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, CRITERIA, Criterion
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, RunFinished, RunStarted
+from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.cost import COST_EVENTS, RunCost
-from fedbus.agents.core.views.metric import Metric, metric_of
+from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.tables import results_table
 from fedbus.agents.tools.analysis.users import measure_users
-from fedbus.agents.tools.experiments.measures import COSTS, Measure
+from fedbus.agents.tools.experiments.measures import COSTS, RunMeasure
 from fedbus.agents.tools.simulation.simulate import complete
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.interface import EventBus
@@ -118,7 +119,7 @@ class RunScores:
     fold: str = ""
 
     @property
-    def metric(self) -> Metric:
+    def metric(self) -> Measure:
         """Accuracy, or R² if the model estimates a quantity."""
         return metric_of(self.task_type)
 
@@ -130,16 +131,16 @@ class RunScores:
     @property
     def final(self) -> float:
         """The accuracy or R² of the last round's model."""
-        value = self.of(Measure())
+        value = self.of(RunMeasure())
         assert value is not None
         return value
 
-    def is_on_half(self, measure: Measure) -> bool:
+    def is_on_half(self, measure: RunMeasure) -> bool:
         """Return whether the report half gives a measure, because the other half has chosen its round."""
         is_chosen = measure.kind == "best" or (self.has_stop_rule and measure.kind in ("final", "late"))
         return is_chosen and bool(self.reported)
 
-    def of(self, measure: Measure) -> float | None:
+    def of(self, measure: RunMeasure) -> float | None:
         """Return a measure, or None if the run does not have it. The cost until a target that it missed is infinite."""
         if measure.kind == "users":
             return self.users
@@ -312,15 +313,15 @@ def spread_of(values: Sequence[float]) -> Spread | None:
     return Spread(statistics.fmean(values), statistics.stdev(values) if has_deviation else None, len(values))
 
 
-def values_of(runs: Iterable[RunScores], measure: Measure) -> list[float]:
+def values_of(runs: Iterable[RunScores], measure: RunMeasure) -> list[float]:
     """Return the measure of each run that has it."""
     return [value for run in runs if (value := run.of(measure)) is not None]
 
 
-def common_metric(scores: Iterable[RunScores]) -> Metric:
+def common_metric(scores: Iterable[RunScores]) -> Measure:
     """Return the metric of these runs. Several task types have nothing in common but that more is better."""
     metrics = {each.metric for each in scores}
-    return metrics.pop() if len(metrics) == 1 else Metric("score", "plain", needs=None, key="score")
+    return metrics.pop() if len(metrics) == 1 else Measure("score", "plain", needs=None, key="score")
 
 
 def users_file(recording: Path) -> Path:

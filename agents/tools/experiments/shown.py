@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.best import REPORT_HALF
 from fedbus.agents.core.views.classes import rare_classes
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments.measures import FINAL, USERS, Measure
+from fedbus.agents.tools.experiments.measures import FINAL, USERS, RunMeasure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.scores import MAX_CLASSES, RunScores
 from fedbus.artifacts.manifest import load_manifest
@@ -20,8 +20,8 @@ AnyRun = PlannedRun | RunScores
 
 
 def choose_measure(
-    wanted: Sequence[Measure], groups: Sequence[Sequence[AnyRun]], report: Callable[[str], object]
-) -> Measure:
+    wanted: Sequence[RunMeasure], groups: Sequence[Sequence[AnyRun]], report: Callable[[str], object]
+) -> RunMeasure:
     """Return the first measure to show. Default: ``users`` if there are personal models and it can be measured.
 
     Args:
@@ -73,7 +73,7 @@ def _measures_users(run: AnyRun) -> bool:
     return run.config.held_back > 0 and traits_of(run.config.kind).classes
 
 
-def for_rare_class(runs: Collection[RunScores]) -> list[Measure]:
+def for_rare_class(runs: Collection[RunScores]) -> list[RunMeasure]:
     """Return the measures that a default table adds for the rarest class, if one is rare. Accuracy hides it.
 
     A model that predicts tokens gets none, because most tokens are rare.
@@ -81,24 +81,24 @@ def for_rare_class(runs: Collection[RunScores]) -> list[Measure]:
     classes = next((run.classes for run in runs if traits_of(run.task_type).named_classes), {})
     rarest = [[*classes][at] for at in rare_classes([*classes.values()])[:1]]
     measures = [
-        Measure("final", Criterion(measure, name)) for name in rarest for measure in ("recall", "precision", "auc")
+        RunMeasure("final", Criterion(measure, name)) for name in rarest for measure in ("recall", "precision", "auc")
     ]
     return [measure for measure in measures if all(measure.criterion in run.curves for run in runs)]
 
 
-def further_measures(runs: Collection[RunScores]) -> list[Measure]:
+def further_measures(runs: Collection[RunScores]) -> list[RunMeasure]:
     """Return what a default table has beside the accuracy: the runs' criteria, and the measures of a rare class."""
-    criteria = [Measure("final", run.best_by) for run in runs if run.best_by != FINAL.criterion]
+    criteria = [RunMeasure("final", run.best_by) for run in runs if run.best_by != FINAL.criterion]
     return [*dict.fromkeys([*sorted(criteria), *for_rare_class(runs)])]
 
 
-def deciding(runs: Collection[RunScores]) -> Measure:
+def deciding_measure(runs: Collection[RunScores]) -> RunMeasure:
     """Return the measure by which to rank these runs: the F1 of a rare class, or else the accuracy."""
     rare = for_rare_class(runs)
-    return Measure("final", Criterion("f1", rare[0].criterion.class_name)) if rare else FINAL
+    return RunMeasure("final", Criterion("f1", rare[0].criterion.class_name)) if rare else FINAL
 
 
-def notes_on(measures: Sequence[Measure], runs: Collection[RunScores]) -> list[str]:
+def notes_on(measures: Sequence[RunMeasure], runs: Collection[RunScores]) -> list[str]:
     """Return what a reader has to know about these measures of these runs, as parts of a caption."""
     notes = []
     if any(run.has_stop_rule and run.reported for run in runs) and any(m.kind in ("final", "late") for m in measures):

@@ -11,7 +11,7 @@ from pydantic import Field, ValidationError
 
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.execution import ExperimentProgress
-from fedbus.agents.tools.experiments.measures import BASIC_MEASURES, FINAL, Measure
+from fedbus.agents.tools.experiments.measures import BASIC_MEASURES, FINAL, RunMeasure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, cell_text
@@ -85,7 +85,7 @@ class SweepState(Frozen):
 class StateWriter:
     """Writes the state of a sweep into its folder, at most once every ``WRITE_S`` seconds."""
 
-    def __init__(self, folder: Path, sweep: Sweep, recordings: RunRecordings, measure: Measure = FINAL) -> None:
+    def __init__(self, folder: Path, sweep: Sweep, recordings: RunRecordings, measure: RunMeasure = FINAL) -> None:
         self._folder, self._sweep, self._recordings = folder, sweep, recordings
         self._lead = measure
         self._measure: Any = next((name for name, basic in BASIC_MEASURES.items() if basic == measure), "final")

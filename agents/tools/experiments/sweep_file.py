@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, flat, nested, tables_merged
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.central import central_run
-from fedbus.agents.tools.experiments.measures import Measure, measures_of
+from fedbus.agents.tools.experiments.measures import RunMeasure, measures_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.errors import FedbusError
@@ -191,7 +191,7 @@ class Sweep:
     entries: tuple[SweepEntry, ...]
     rows: tuple[str, ...]
     columns: tuple[str, ...] = ()
-    measures: tuple[Measure, ...] = ()
+    measures: tuple[RunMeasure, ...] = ()
 
     @property
     def runs(self) -> list[PlannedRun]:

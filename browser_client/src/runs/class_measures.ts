@@ -2,7 +2,7 @@
  * Precision, recall, F1 and AUC of each class, and which classes are rare. Mirrors
  * agents/core/learning/class_measures.py and agents/core/views/classes.py.
  */
-import { RARE, SHOWN_RARE } from '../schemas/generated/results';
+import { RARE_SHARE, SHOWN_RARE_CLASSES } from '../schemas/generated/results';
 import { traitsOf } from './contents';
 import { type ClassMeasure, classOf, CLASS_MEASURE_KEYS } from './criterion';
 import type { ClassResults } from './details';
@@ -47,7 +47,7 @@ export function meansOf(classes: readonly Measures[]): Measures {
 /** Return the rare classes, the rarest first. */
 export function rareClasses(classes: readonly MeasuredClass[]): MeasuredClass[] {
   const total = sum(classes.map(({ examples }) => examples));
-  const rare = classes.filter(({ examples }) => examples * classes.length <= RARE * total);
+  const rare = classes.filter(({ examples }) => examples * classes.length <= RARE_SHARE * total);
   return rare.sort((a, b) => a.examples - b.examples);
 }
 
@@ -57,5 +57,8 @@ export function leadingClasses(
   { kind, best_by }: { readonly kind: string; readonly best_by: string },
 ): readonly MeasuredClass[] {
   const chosen = classes.filter(({ name }) => name !== '' && name === classOf(best_by));
-  return [...new Set([...chosen, ...(traitsOf(kind).named_classes ? rareClasses(classes) : [])])].slice(0, SHOWN_RARE);
+  return [...new Set([...chosen, ...(traitsOf(kind).named_classes ? rareClasses(classes) : [])])].slice(
+    0,
+    SHOWN_RARE_CLASSES,
+  );
 }

@@ -1,6 +1,6 @@
 /** Results by class for the base model and an evaluated model. Each event `model.evaluated` refers to such data. */
 import { parseJson } from '../schemas/checks';
-import { type ClassScores, Details, UNEVEN } from '../schemas/generated/results';
+import { type ClassScores, Details, UNEVEN_RATIO } from '../schemas/generated/results';
 import { wordFor } from '../schemas/tokens';
 
 /** The results of a model by class, with all rows of its confusion matrix. */
@@ -66,7 +66,7 @@ export function formatPoints(points: number): string {
 
 /**
  * Return the most frequent class and its share of the examples. A model that always predicts this class has that
- * accuracy. Returns null for balanced classes, where the share is below `UNEVEN` times the average.
+ * accuracy. Returns null for balanced classes, where the share is below `UNEVEN_RATIO` times the average.
  */
 export function majorityBaseline(
   classes: readonly ClassChange[],
@@ -78,5 +78,5 @@ export function majorityBaseline(
   );
   if (majority === null || total === 0) return null;
   const share = majority.examples / total;
-  return share < Math.min(1, UNEVEN / classes.length) ? null : { name: majority.name, share };
+  return share < Math.min(1, UNEVEN_RATIO / classes.length) ? null : { name: majority.name, share };
 }

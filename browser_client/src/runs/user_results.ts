@@ -9,7 +9,7 @@ import { Task } from '../schemas/generated/protocol';
 import {
   BINS,
   type Distribution,
-  MOST_LISTED,
+  MOST_LISTED_USERS,
   type UserAccuracy,
   type UserSummary,
 } from '../schemas/generated/results';
@@ -206,7 +206,7 @@ export function summaryOf({ users, ...rest }: UserResults): UserSummary {
       users.map(({ after }) => after),
       weights,
     ),
-    lowest: [...users].sort((a, b) => a.after - b.after).slice(0, Math.min(tenthOf(users.length), MOST_LISTED)),
+    lowest: [...users].sort((a, b) => a.after - b.after).slice(0, Math.min(tenthOf(users.length), MOST_LISTED_USERS)),
   };
 }
 

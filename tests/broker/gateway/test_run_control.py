@@ -25,7 +25,7 @@ from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.tokens import operators_token
 from tests.broker.gateway.conftest import JOIN, METRICS, Gateway, granted, reading, serving, talking, update
 from tests.builders import RUN, config, run_started
-from tests.vectors.run_views import published
+from tests.vectors.view_case import published
 
 
 @pytest_asyncio.fixture

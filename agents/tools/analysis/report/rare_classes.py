@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import MEASURES
 from fedbus.agents.core.views.best import name_of
-from fedbus.agents.core.views.classes import FEW, SHOWN_RARE, rare_classes
+from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, SHOWN_RARE_CLASSES, rare_classes
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.text import quoted_name, shown_name
 from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
@@ -30,7 +30,9 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
         return []
     examples, chosen = results.examples, view.criterion.class_name
     rare = rare_classes(examples) if view.has.named_classes else []
-    shown = list(dict.fromkeys([at for at, name in enumerate(results.names) if name == chosen] + rare))[:SHOWN_RARE]
+    shown = list(dict.fromkeys([at for at, name in enumerate(results.names) if name == chosen] + rare))[
+        :SHOWN_RARE_CLASSES
+    ]
     if not shown:
         return []
     table = ruled_table(("model", "class", "examples", *CLASS_MEASURES.values()), sides="<<>", pad_edge=False)
@@ -45,7 +47,7 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
     if hidden := len(set(rare) - set(shown)):
         sentences.append(f"report.json has {number_of(hidden, 'more classes')} with few examples.")
     fewest = min(shown, key=examples.__getitem__)
-    if 0 < (count := examples[fewest]) < FEW:
+    if 0 < (count := examples[fewest]) < FEW_CLASS_EXAMPLES:
         sentences.append(
             f"The figures of {quoted_name(results.names[fewest])} rest on only {number_of(count, 'examples')}: "
             f"each is {100 / count:.1f} points of recall, and about twice that on a half."

@@ -29,7 +29,7 @@ FURTHER_WIDTH = 12
 """Width of the column with a further criterion. Its heading breaks into lines."""
 MAX_CLASSES = 24
 """Maximum number of classes in a drawn confusion matrix, which would be illegible with more."""
-UNEVEN = 1.2
+UNEVEN_RATIO = 1.2
 """Classes are uneven if the most frequent one has at least 1.2 times as many held-out examples as the average class."""
 _BYTE_NAMES = {r"\x09": "tab", r"\x0a": "line feed", r"\x0d": "carriage return", r"\x20": "space"}
 """Names of invisible characters, which are classes of language models that predict bytes."""
@@ -247,7 +247,7 @@ def baseline_in_words(classes: Sequence[ClassReport]) -> str:
         return ""
     most_common = max(occurring, key=lambda report: report.images)
     share = most_common.images / sum(report.images for report in occurring)
-    if share < min(1.0, UNEVEN / len(occurring)):
+    if share < min(1.0, UNEVEN_RATIO / len(occurring)):
         return ""
     name = quoted_name(most_common.name)
     return f"For comparison: a model that always predicts {name} would have an accuracy of {share:.1%}."

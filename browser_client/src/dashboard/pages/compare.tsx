@@ -13,7 +13,7 @@ import { differences, keyOf, settingsOf, shortDigest } from '../../runs/settings
 import { roundSeconds, usualSeconds } from '../../runs/timing';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { MEASURES } from '../../schemas/generated/measures';
-import { CLASS_MEASURES, DEFAULT_CRITERION, FEW } from '../../schemas/generated/results';
+import { CLASS_MEASURES, DEFAULT_CRITERION, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { runStartOf, useDetails, useModel } from '../context';
 import { capital, changeText, counted, megabytes, percent, roundName, roundsText, toDecimals } from '../format';
 import { criteriaOf, metricBy, metricOf, sharedName, sharedText } from '../metric';
@@ -286,7 +286,7 @@ function ByClass({ names, runs, measure }: Compared & { measure: ClassMeasure | 
     ) as [number | null, number | null];
     if (before === null || after === null) return '–';
     const { examples } = latest[at]!.find((each) => each.name === name)!;
-    if (measure === null && examples < FEW) return changeText(before, after, examples);
+    if (measure === null && examples < FEW_CLASS_EXAMPLES) return changeText(before, after, examples);
     const gained = after - before;
     return (
       <>

@@ -3,7 +3,7 @@ import type { ComponentChildren, JSX } from 'preact';
 import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../runs/class_measures';
 import { CLASS_MEASURE_KEYS } from '../../runs/criterion';
 import { displayName } from '../../runs/details';
-import { CLASS_MEASURES, FEW } from '../../schemas/generated/results';
+import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { useDetails } from '../context';
 import { capital, counted, quantity, toDecimals } from '../format';
 import { metricBy, thingsOf } from '../metric';
@@ -63,7 +63,7 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
       {more}
       <p class="lead">
         Measured on all held-out {things}. Each class counts the same in the mean.
-        {fewest !== undefined && fewest.examples < FEW && (
+        {fewest !== undefined && fewest.examples < FEW_CLASS_EXAMPLES && (
           <>
             {' '}
             The figures of <ExternalText>{displayName(fewest.name)}</ExternalText> rest on only{' '}

@@ -16,7 +16,7 @@ import {
   mostFrequent,
   pointsGained,
 } from '../../runs/details';
-import { FEW } from '../../schemas/generated/results';
+import { FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { changeText, counted, percent } from '../format';
 import type { OpenRun } from '../model';
 import { ClassMeasures, MAX_CLASSES } from './class_measures';
@@ -69,7 +69,8 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
 }
 
 /** Return true if a class has so few examples that percentages would mislead. */
-const hasFew = (classes: readonly ClassChange[]): boolean => classes.some(({ examples }) => examples < FEW);
+const hasFew = (classes: readonly ClassChange[]): boolean =>
+  classes.some(({ examples }) => examples < FEW_CLASS_EXAMPLES);
 
 function Changes({ details }: { details: ClassResults }): JSX.Element {
   const all = changes(details);

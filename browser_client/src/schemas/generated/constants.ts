@@ -29,8 +29,6 @@ export const WHOLE_UPDATE = 4_294_967_295;
 export const FROM_IMAGES = 0;
 /** The task type of a run whose settings do not name one. */
 export const DEFAULT_KIND = 'image-classification';
-/** The task type of models that estimate a quantity. */
-export const REGRESSION = 'regression';
 /** The set of files for the training build of onnxruntime. */
 export const ORT_TRAINING = 'ort-training';
 /** The set of files with a whole training step in standard operators. */

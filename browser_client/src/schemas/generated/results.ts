@@ -6,23 +6,21 @@ import { type Checked, flag, integer, list, listOr, literal, optional, real, rec
 /** Ranges of accuracy in a histogram. */
 export const BINS = 10;
 /** Classes are imbalanced if one has this multiple of the average share. */
-export const UNEVEN = 1.2;
+export const UNEVEN_RATIO = 1.2;
 /** Most users that a summary lists. */
-export const MOST_LISTED = 20;
+export const MOST_LISTED_USERS = 20;
 /** The criterion of a run whose settings do not name one. */
 export const DEFAULT_CRITERION = 'accuracy';
 /** The measures that each class has, and their names in texts. */
 export const CLASS_MEASURES = { precision: 'precision', recall: 'recall', f1: 'F1', auc: 'AUC' };
 /** A rare class has at most this fraction of the examples of the average class. */
-export const RARE = 0.25;
+export const RARE_SHARE = 0.25;
 /** Most rare classes in a summary. */
-export const SHOWN_RARE = 5;
+export const SHOWN_RARE_CLASSES = 5;
 /** Fewer examples say little about a class. */
-export const FEW = 60;
+export const FEW_CLASS_EXAMPLES = 60;
 /** An accuracy this much above the mean recall hides classes that fail. */
 export const HIDDEN_GAP = 0.1;
-/** The task type of models that continue a text. */
-export const NEXT_TOKEN = 'text';
 
 /** A model's results by class. */
 export const ClassScores = record({
@@ -66,7 +64,7 @@ export const UserSummary = record({
   worse: integer(0),
   before: Distribution,
   after: Distribution,
-  lowest: list(UserAccuracy, 1, MOST_LISTED),
+  lowest: list(UserAccuracy, 1, MOST_LISTED_USERS),
 });
 export type UserSummary = Checked<typeof UserSummary>;
 

@@ -29,7 +29,7 @@ export const DataProblem = record({
 export type DataProblem = Checked<typeof DataProblem>;
 
 /** A line from the process: progress, or the problem that ended the preparation or the model. Python calls it
- * `Report`. */
+ * `JobStatus`. */
 export const PreparationReport = record({
   stage: withDefault(text(), ''),
   done: withDefault(integer(0), 0),

@@ -19,7 +19,7 @@ from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from tests.builders import config
 from tests.unit.agents.core.rounds.test_aggregation import HONEST, HUGE, Round
-from tests.vectors.run_views import closed
+from tests.vectors.view_case import closed
 
 
 @pytest.mark.parametrize(

@@ -13,8 +13,8 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.result_table import as_frame
-from fedbus.agents.tools.experiments.comparison import Comparison
-from fedbus.agents.tools.experiments.measures import Measure
+from fedbus.agents.tools.experiments.comparison import MethodComparison
+from fedbus.agents.tools.experiments.measures import RunMeasure
 from fedbus.agents.tools.experiments.results import SweepResults, text_table
 from fedbus.agents.tools.experiments.scores import RunScores, comparable, read_scores
 from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class
@@ -38,7 +38,7 @@ from tests.unit.agents.tools.experiments.made_up import results, scores
     ],
 )
 def test_a_metric_has_a_name_and_a_key(text: str, name: str, key: str):
-    measure = Measure.parse(text)
+    measure = RunMeasure.parse(text)
     assert (measure.name(ACCURACY), measure.key(ACCURACY)) == (name, key)
 
 
@@ -47,14 +47,14 @@ def test_a_metric_has_a_name_and_a_key(text: str, name: str, key: str):
 )
 def test_other_texts_are_no_metrics(text: str):
     with pytest.raises(RunFileError, match="metric"):
-        Measure.parse(text)
+        RunMeasure.parse(text)
 
 
 def test_a_cost_counts_until_the_first_round_that_reaches_the_target():
     run = scores(0.7)
     names = ("rounds-until-0.7", "megabytes-until-0.7", "rounds-until-0", "rounds-until-loss=0.3", "rounds-until-0.9")
-    assert [run.of(Measure.parse(name)) for name in names] == [1, 2.5, 1, 1, math.inf]
-    assert run.of(Measure.parse("megabytes")) == 7.5
+    assert [run.of(RunMeasure.parse(name)) for name in names] == [1, 2.5, 1, 1, math.inf]
+    assert run.of(RunMeasure.parse("megabytes")) == 7.5
 
 
 def test_seeds_that_miss_the_target_are_counted_and_leave_no_mean():
@@ -75,9 +75,9 @@ def test_several_metrics_stand_below_each_other_in_a_table_with_columns():
 
 
 def test_a_comparison_prefers_the_lower_cost_and_counts_missed_targets():
-    def compared(name: str, second: list[RunScores]) -> Comparison:
+    def compared(name: str, second: list[RunScores]) -> MethodComparison:
         first = Side("a", finished={seed: scores(0.8, seed=seed) for seed in range(3)})
-        return Comparison(first, Side("b", finished=dict(enumerate(second))), Measure.parse(name))
+        return MethodComparison(first, Side("b", finished=dict(enumerate(second))), RunMeasure.parse(name))
 
     cheap = [replace(scores(0.8), costs={"megabytes": size * np.arange(4.0)}) for size in (0.4, 0.5, 0.6)]
     assert compared("megabytes-until-0.75", cheap).verdict == "B is better by 2.00 MB (1.75 to 2.25)"
@@ -91,7 +91,7 @@ def test_a_run_with_a_stop_rule_reports_the_half_that_did_not_stop_it():
     run = replace(scores(0.7), reported={Criterion(): np.array([0, 0.5, 0.5, 0.65])})
     stopped = replace(run, has_stop_rule=True)
     assert (run.final, stopped.final) == (0.7, 0.65)
-    assert stopped.of(Measure.parse("loss")) is None
+    assert stopped.of(RunMeasure.parse("loss")) is None
 
 
 def test_methods_are_compared_on_the_same_examples():
@@ -99,15 +99,15 @@ def test_methods_are_compared_on_the_same_examples():
     plain = replace(scores(0.7), curves={Criterion(): whole, fraud: whole}, reported={Criterion(): half})
     stopped = replace(plain, has_stop_rule=True, reported={Criterion(): half, fraud: half})
     sides = Side("a", finished={0: stopped}), Side("b", finished={0: plain})
-    assert Comparison(*sides).values() == [(0, 0.6, 0.6, 0)]
-    assert Comparison(*sides, Measure("best", fraud)).values() == []
+    assert MethodComparison(*sides).values() == [(0, 0.6, 0.6, 0)]
+    assert MethodComparison(*sides, RunMeasure("best", fraud)).values() == []
     sweep = results([None, None], grid={"stop_after": [3, 0]}, metric="final").sweep
     both = {run.digest: each for run, each in zip(sweep.runs, (stopped, plain), strict=True)}
     assert [row[1] for row in text_table(SweepResults(sweep, both)).rows] == ["60.0", "60.0"]
 
 
 def test_a_run_that_stopped_at_a_target_has_reached_it():
-    until = Measure.parse("rounds-until-0.8")
+    until = RunMeasure.parse("rounds-until-0.8")
     plain = replace(scores(0.7), selection={Criterion(): np.array([0.9, 0.5, 0.7, 0.8])})
     assert plain.of(until) == math.inf
     both = comparable({"stopped": replace(plain, stops_by=frozenset([Criterion()])), "plain": plain})
@@ -130,7 +130,7 @@ def test_a_comparison_looks_for_no_less_than_one_example():
         runs = [replace(scores(1), curves=each, classes={"e": 80, "q": 20}) for each in curves]
         return Side("a", finished=dict(enumerate(runs)))
 
-    compared = Comparison(side(0.5, 0.6, 0.7), side(0.7, 0.6, 0.55), Measure.parse("recall:q"))
+    compared = MethodComparison(side(0.5, 0.6, 0.7), side(0.7, 0.6, 0.55), RunMeasure.parse("recall:q"))
     assert compared.verdict.endswith("would detect 5.0 points")
 
 
@@ -142,7 +142,7 @@ def test_rare_tokens_stay_out_of_a_default_table():
 
 
 def test_an_old_recording_has_the_means_of_its_report():
-    assert read_scores(SMALL_RUN).of(Measure.parse("f1")) == fedbus.load_recording(SMALL_RUN).report().final.f1
+    assert read_scores(SMALL_RUN).of(RunMeasure.parse("f1")) == fedbus.load_recording(SMALL_RUN).report().final.f1
 
 
 def test_a_default_table_leads_with_a_rare_class():
@@ -155,10 +155,10 @@ def test_a_default_table_leads_with_a_rare_class():
 
 def test_metrics_that_the_runs_lack_are_refused_before_the_start():
     with pytest.raises(RunFileError, match="no recall:fraud") as caught:
-        choose_measure([Measure.parse("recall:fraud")], [results([None]).sweep.runs], print)
+        choose_measure([RunMeasure.parse("recall:fraud")], [results([None]).sweep.runs], print)
     assert "use one of" in caught.value.hint
     with pytest.raises(RunFileError, match="no auc") as caught:
-        choose_measure([Measure.parse("auc")], [[scores(0.5)]], print)
+        choose_measure([RunMeasure.parse("auc")], [[scores(0.5)]], print)
     assert "simulate them again" in caught.value.hint
 
 

@@ -12,10 +12,10 @@ from fedbus.agents.core.schemas.run_config import StragglerSpec
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.comparison import (
     MIXED_BEST,
-    Comparison,
+    MethodComparison,
     check_sides,
 )
-from fedbus.agents.tools.experiments.measures import BEST, FINAL, USERS, Measure, measures_of
+from fedbus.agents.tools.experiments.measures import BEST, FINAL, USERS, RunMeasure, measures_of
 from fedbus.agents.tools.experiments.scores import RunScores
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import Side, both_sides, changes_of, seeds_to_compare
@@ -27,7 +27,7 @@ def sides(first: str, second: str, seeds: int = 2, **options: Any) -> tuple[Side
     return both_sides((first, second), range(seeds), folder=Path(), options=options)
 
 
-def measure_for(wanted: str | None, *both: Side) -> tuple[Measure, str]:
+def measure_for(wanted: str | None, *both: Side) -> tuple[RunMeasure, str]:
     notes: list[str] = []
     return choose_measure(measures_of(wanted), [side.all_runs for side in both], notes.append), "".join(notes)
 
@@ -61,7 +61,7 @@ def test_strategies_changes_and_files_become_runs_with_the_same_seeds(tmp_path: 
     first, second = sides("fedadam", f"{tmp_path}/b.toml", rounds=1)
     assert [run.config.strategy for run in first.runs] == ["fedadam"] * 2
     assert [(run.config.users, run.config.rounds, run.config.seed) for run in second.runs] == [(3, 1, 0), (3, 1, 1)]
-    assert [run.config.seed for run in Comparison(first, second).runs] == [0, 0, 1, 1]
+    assert [run.config.seed for run in MethodComparison(first, second).runs] == [0, 0, 1, 1]
 
 
 def test_a_method_cannot_have_a_seed_of_its_own():
@@ -105,7 +105,7 @@ def test_runs_that_are_evaluated_on_other_examples_cannot_be_compared():
 def test_only_seeds_that_both_have_finished_are_paired():
     first = Side("a", finished={seed: scores(0.5, seed=seed) for seed in (0, 1, 2)})
     second = Side("b", finished={seed: scores(0.6, seed=seed, dataset="e") for seed in (1, 2, 3)})
-    comparison = Comparison(first, second)
+    comparison = MethodComparison(first, second)
     assert [pair.seed for pair in comparison.pairs] == [1, 2]
     assert comparison.texts()[0] == ("1", "50.0%", "60.0%", "+10.0")
     assert "train on different examples" in comparison.notes[0]
@@ -116,19 +116,19 @@ def test_personal_models_are_compared_by_the_accuracy_of_their_users():
     personal = Side("b", finished={0: scores(0.5, users=0.8, has_personal=True)})
     measure, note = measure_for(None, shared, personal)
     assert (measure, note) == (USERS, "")
-    comparison = Comparison(shared, personal, measure)
+    comparison = MethodComparison(shared, personal, measure)
     assert comparison.texts() == [("0", "40.0%", "80.0%", "+40.0")]
     assert comparison.notes == ["A and B end with the same shared models, bit for bit."]
-    as_shared = Comparison(shared, personal)
+    as_shared = MethodComparison(shared, personal)
     assert "those of the shared model" in as_shared.notes[1]
 
 
 def test_best_accuracies_of_two_definitions_are_not_compared_without_a_note():
     old, new = replace(scores(0.5), reported={}), scores(0.6)
 
-    def notes(first: RunScores, second: RunScores, measure: Measure = BEST) -> list[str]:
+    def notes(first: RunScores, second: RunScores, measure: RunMeasure = BEST) -> list[str]:
         a, b = Side("a", finished={0: first}), Side("b", finished={0: second})
-        return Comparison(a, b, measure).notes
+        return MethodComparison(a, b, measure).notes
 
     assert notes(old, new) == notes(new, old) == [MIXED_BEST]
     assert notes(new, scores(0.4)) == notes(old, replace(scores(0.4), reported={})) == notes(old, new, FINAL) == []
@@ -148,7 +148,7 @@ def test_what_the_accuracy_does_not_show_is_said_before_the_start():
 def test_other_metrics_cannot_be_compared():
     first, second = (Side(kind, finished={0: scores(0.5, kind=kind)}) for kind in ("regression", "text-classification"))
     with pytest.raises(RunFileError, match="cannot be compared"):
-        _ = Comparison(first, second).pairs
+        _ = MethodComparison(first, second).pairs
 
 
 def test_finished_sides_decide_the_seeds():
